@@ -79,6 +79,10 @@ func (n Node) reportUnknown(member Node, f *Field, target reflect.Value) {
 	if f.Noun != "" {
 		what = "a field of " + f.Noun
 	}
+	if n.doc.problems > MaxProblems { // the error is not reported, and a suggestion is costly
+		member.ReportName("is not %s", what)
+		return
+	}
 	if adviser, ok := cmp.Or(f.rules, target.Addr().Interface()).(Adviser); ok {
 		if advice := adviser.Advice(member.Name()); advice != "" {
 			member.ReportName("%q is not %s: %s", userinput.Shorten(member.Name()), what, advice)

@@ -5,6 +5,10 @@ import (
 	"slices"
 )
 
+// MaxProblems is the number of errors that are worth showing. A document reports one more, so that its
+// reader can say that there are others.
+const MaxProblems = 100
+
 // Document receives the errors of one document. It is not safe for concurrent use.
 type Document struct {
 	// Problem gets each error: its value, the path of its field, and a sentence without a full stop.
@@ -81,7 +85,9 @@ func (n Node) ReportName(format string, args ...any) { n.reportAt(n.name, format
 func (n Node) reportAt(at Value, format string, args ...any) {
 	n.doc.problems++
 	n.invalidate()
-	n.doc.Problem(at, n.Path, fmt.Sprintf(format, args...))
+	if n.doc.problems <= MaxProblems+1 {
+		n.doc.Problem(at, n.Path, fmt.Sprintf(format, args...))
+	}
 }
 
 func (n Node) invalidate() {

@@ -9,12 +9,12 @@ import (
 	"strings"
 )
 
-// ParseBool reads true or false.
+// ParseBool reads true or false, in the spellings of YAML.
 func ParseBool(s string) (bool, error) {
 	switch s {
-	case "true":
+	case "true", "True", "TRUE":
 		return true, nil
-	case "false":
+	case "false", "False", "FALSE":
 		return false, nil
 	}
 	return false, fmt.Errorf("%q is neither true nor false", s)

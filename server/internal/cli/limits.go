@@ -13,11 +13,11 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/goccy/go-yaml"
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/server/internal/yamltree"
 )
 
 // maxDefinition bounds the file of one limit. The node's own bound is lower.
@@ -100,9 +100,8 @@ func readDefinition(file string) (body []byte, name string, err error) {
 	// JSON is sent unchanged, so that the places in errors are right.
 	body = bytes.TrimSpace(data)
 	if !json.Valid(body) {
-		data = bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n")) // after a comment, the parser would count two lines
-		if body, err = yaml.YAMLToJSON(data); err != nil {
-			return nil, "", fmt.Errorf("%s is neither YAML nor JSON: %w", file, err)
+		if body, err = definitionAsJSON(file, data); err != nil {
+			return nil, "", err
 		}
 	}
 	var named struct {
@@ -119,6 +118,21 @@ func readDefinition(file string) (body []byte, name string, err error) {
 		return nil, "", fmt.Errorf("%s has no name: add `name: ` with the name of the limit", file)
 	}
 	return body, named.Name, nil
+}
+
+// definitionAsJSON converts YAML by the rules of a configuration file, so that a limit means the same in both.
+func definitionAsJSON(file string, data []byte) (body []byte, err error) {
+	tree, problem := yamltree.Parse(file, data)
+	switch {
+	case tree.Second != nil:
+		return nil, fmt.Errorf("%s: a second document begins here: give each limit a file of its own", tree.Second)
+	case tree.Root != nil:
+		body, problem = yamltree.JSON(*tree.Root)
+	}
+	if problem != nil {
+		return nil, fmt.Errorf("%s: %s", problem.Place, problem.Text)
+	}
+	return body, nil
 }
 
 func printLimits(w io.Writer, list bodies.Limits) {

@@ -66,7 +66,7 @@ func printDifferences(w io.Writer, name string, oldJSON, newJSON []byte) error {
 	all := maps.Clone(before)
 	maps.Copy(all, after)
 	for _, field := range slices.Sorted(maps.Keys(all)) {
-		if was, is := string(before[field]), string(after[field]); was != is {
+		if was, is := string(printableJSON(before[field])), string(printableJSON(after[field])); was != is {
 			fmt.Fprintf(w, "  %s: %s -> %s\n", field, cmp.Or(was, "none"), cmp.Or(is, "none"))
 		}
 	}

@@ -54,7 +54,8 @@ func TestErrorsWithAnchorsHaveTheirPlace(t *testing.T) {
 		"one limit twice": {"limits:\n- &a {name: a, rate: 1/s}\n- *a\n",
 			"f.yaml:3:3: limits.a: ... line 2 of f.yaml"},
 		"aliases that multiply": {
-			"a: &a [x]\n" + strings.Repeat("a: &a [*a, *a, *a, *a, *a, *a, *a, *a, *a, *a]\n", 100), "f.yaml:7:"},
+			"a: &a [x]\n" + strings.Repeat("b: &b [*a, *a, *a, *a, *a, *a, *a, *a, *a, *a]\n"+
+				"a: &a [*b, *b, *b, *b, *b, *b, *b, *b, *b, *b]\n", 50), "f.yaml:7:"},
 		"aliases for more than a file may hold": {
 			"a: &a {" + strings.Repeat("unknown: 1, ", 1000) + "}\nlimits: [" + strings.Repeat("*a, ", 400) + "]\n",
 			"f.yaml:2:"},

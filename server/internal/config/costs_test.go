@@ -42,8 +42,8 @@ func TestErrorsInCostsAreRejectedAtTheirPlace(t *testing.T) {
 		{"a number too large", "\n      /a: 99999999999999999999\n", []string{`f.yaml:6:11: limits[0].costs./a:`}},
 		{"larger than any burst", "\n      /a: 9000000000000000000\n", []string{`f.yaml:6:11: limits[0].costs./a:`}},
 		// YAML takes a bare star for an alias.
-		{"a bare star", " {*: 2}", []string{"f.yaml:5:13: this is not YAML"}},
-		{"a bare star in a block", "\n      *: 2\n", []string{"f.yaml:6:10: this is not YAML"}},
+		{"a bare star", " {*: 2}", []string{"f.yaml:5:14: this is not YAML"}},
+		{"a bare star in a block", "\n      *: 2\n", []string{"f.yaml:6:8: this is not YAML"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			doc := "limits:\n  - name: api\n    rate: 5/s\n    burst: 20\n    costs:" + c.costs

@@ -225,6 +225,9 @@ func (l *loader) findLimit(name string, n decode.Node) (spec.Spec, bool) {
 		}
 		missing = limit.Parent
 	}
+	if l.problems.tooMany() {
+		return spec.Spec{}, false
+	}
 	var names []string
 	for _, limit := range l.limits {
 		names = append(names, limit.Name)

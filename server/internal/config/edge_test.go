@@ -118,7 +118,7 @@ var invalidEdges = []struct{ name, edge, want string }{
 		`f.yaml:4:24: edge.account_header:`},
 	{"a prefix too long", "ipv6_prefix: 129\n", `f.yaml:3:14: ipv6_prefix:`},
 	{"rules that are no list", "edge: {rules: {name: a}}\n", `f.yaml:3:15: edge.rules:`},
-	{"a rule that is empty", "edge:\n  rules:\n    -\n", `f.yaml:5:7: edge.rules[0]:`},
+	{"a rule that is empty", "edge:\n  rules:\n    -\n", `f.yaml:5:6: edge.rules[0]:`},
 	{"a rule without a name", "edge:\n  rules:\n    - exempt: true\n", `f.yaml:5:7: edge.rules[0]:`},
 	{"a name of two words", "edge:\n  rules:\n    - {name: a b, exempt: true}\n", `f.yaml:5:14: edge.rules[0].name: `},
 	{"a name given twice", "edge:\n  rules:\n    - {name: a, exempt: true}\n    - {name: a, exempt: true}\n",

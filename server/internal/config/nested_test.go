@@ -5,12 +5,13 @@ import (
 	"testing"
 )
 
-// Very deep nesting is rejected before parsing, in the configuration file and in the files of limits_dir.
+// Very deep nesting is rejected, in the configuration file and in the files of limits_dir.
 func TestWhatIsNestedWithoutEndIsRejected(t *testing.T) {
 	for _, text := range []string{
 		strings.Repeat("[", 2<<20), "\n\nlimits: " + strings.Repeat("{a: ", 1<<20), strings.Repeat("- ", 2<<20),
 		"limits:\n" + strings.Repeat("? ", 1<<20),
-		"limits:\n" + strings.Repeat("-\t", 1<<20), strings.Repeat("[\n", 1<<20),
+		strings.Repeat("[\n", 1<<20),
+		"limits: " + strings.Repeat(`["]",`, 100_000),
 	} {
 		doc := Document{Name: "f.yaml", Data: []byte(text)}
 		_, asMain := merge(&doc, nil, nil).finish()

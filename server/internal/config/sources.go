@@ -12,7 +12,6 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/internal/node/nodeconfig"
-	"github.com/jatah-io/jatah/server/internal/yamltree"
 )
 
 // Sources is a snapshot of the configuration files, with the environment and the flags. [Read] makes it. It is not safe
@@ -26,6 +25,8 @@ type Sources struct {
 	main     *Document
 	mainErr  error
 	mainOnce bool // the file can be read only once, like a pipe
+
+	mainHasContent bool // the file has a setting, or an error
 
 	limitsDir   yamlFiles
 	envoyFiles  []yamlFiles               // one for each path of envoy.config
@@ -121,6 +122,7 @@ func (s *Sources) merge(limitFiles ...Document) *loader {
 // findFiles collects the paths that the settings name.
 func (s *Sources) findFiles() {
 	l := s.merge()
+	s.mainHasContent = l.hasContent
 	l.resolvePaths()
 	s.limitsDir = yamlFiles{path: l.cfg.LimitsDir, at: l.at[limitsDirPath]}
 	s.envoyFiles = nil
@@ -269,14 +271,8 @@ func (s *Sources) LimitFiles() (names []string) {
 // CheckNotEmpty returns an error if the configuration file exists but sets nothing. A full disk or an interrupted save
 // leaves such a file.
 func (s *Sources) CheckNotEmpty() error {
-	if s.main == nil {
+	if s.main == nil || s.mainHasContent {
 		return nil
-	}
-	for line := range bytes.Lines(bytes.TrimPrefix(s.main.Data, []byte(yamltree.ByteOrderMark))) {
-		line, _, _ = bytes.Cut(line, []byte("#"))
-		if !slices.Contains([]string{"", "---", "...", "{}", "null", "~"}, string(bytes.TrimSpace(line))) {
-			return nil
-		}
 	}
 	return Problems{startOf(s.path).problem("", "the file is empty: to remove all settings, write `limits: []`")}
 }

@@ -1,8 +1,11 @@
 package yamltree
 
 import (
-	"github.com/goccy/go-yaml/ast"
-	"github.com/goccy/go-yaml/token"
+	"fmt"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
 
 	"github.com/jatah-io/jatah/internal/lib/decode"
 )
@@ -15,10 +18,16 @@ const (
 	maxAliased = 4 << 20
 )
 
+// maxValues bounds the keys and values of a file, because each may become a struct of hundreds of bytes.
+const maxValues = 1_000_000
+
+const noAnchor = "this alias has no anchor above it: define one with &, or put a string that begins with * in quotes"
+
 // converter turns a syntax tree into values. It resolves aliases and merge keys.
 type converter struct {
 	file     string
-	anchors  map[string]anchor
+	anchors  map[*yaml.Node]anchor
+	values   int      // how many have been converted
 	expanded int      // the size of all values so far
 	aliased  int      // the part of expanded that comes from aliases
 	problem  *Problem // the first error; after it, the values mean nothing
@@ -30,69 +39,68 @@ type anchor struct {
 	size  int
 }
 
-func (c *converter) fail(at ast.Node, text string) {
+func (c *converter) fail(at *yaml.Node, text string) {
 	if c.problem == nil {
 		c.problem = &Problem{nodePlace(c.file, at), text}
 	}
 }
 
-func (c *converter) convert(n ast.Node) decode.Value {
-	v := decode.Value{At: new(nodePlace(c.file, n))}
-	switch n := n.(type) {
-	case *ast.AnchorNode:
-		return c.defineAnchor(n)
-	case *ast.AliasNode:
+func (c *converter) convert(n *yaml.Node) decode.Value {
+	if c.values++; c.values == maxValues+1 {
+		c.fail(n, fmt.Sprintf("the file has more than %d keys and values: check that this is the right file", maxValues))
+	}
+	if c.problem != nil {
+		return decode.Value{}
+	}
+	if n.Kind == yaml.AliasNode {
 		return c.resolveAlias(n)
-	case *ast.SequenceNode:
+	}
+	before := c.expanded
+	v := decode.Value{At: new(nodePlace(c.file, n))}
+	switch {
+	case n.Style&yaml.TaggedStyle != 0:
+		v.Text = "a tag, which is not supported: write the value alone"
+	case n.Kind == yaml.SequenceNode:
 		v.Shape = decode.Sequence
-		v.Items = c.items(n)
-	case *ast.MappingNode:
+		v.Items = slices.Grow(v.Items, len(n.Content))
+		for _, item := range n.Content {
+			v.Items = append(v.Items, c.convert(item))
+		}
+	case n.Kind == yaml.MappingNode:
 		v.Shape = decode.Group
 		v.Members = c.members(n)
 	default:
 		v.Shape, v.Text = scalarOf(n)
 	}
 	c.expanded += valueSize + len(v.Text)
+	if n.Anchor != "" { // only now that it is complete, so that a value cannot contain itself
+		c.anchors[n] = anchor{value: v, size: c.expanded - before}
+	}
 	return v
 }
 
-func scalarOf(n ast.Node) (decode.Shape, string) {
-	switch n := n.(type) {
-	case *ast.NullNode:
+// scalarOf keeps the text as it is written. A fraction needs a point, and a date is a text, so that keys such as
+// 123e456, 0089 and 2027-01-01 need no quotes.
+func scalarOf(n *yaml.Node) (decode.Shape, string) {
+	switch {
+	case n.Tag == "!!null":
 		return decode.Null, ""
-	case *ast.StringNode:
-		return decode.String, n.Value
-	case *ast.LiteralNode:
-		return decode.String, n.Value.Value
-	case *ast.IntegerNode:
-		return decode.Whole, n.Token.Value
-	case *ast.FloatNode:
-		return decode.Fraction, n.Token.Value
-	case *ast.BoolNode:
-		return decode.Bool, n.Token.Value
-	case *ast.InfinityNode, *ast.NanNode:
-		return decode.Unsupported, "the number " + n.GetToken().Value
-	case *ast.TagNode:
-		return decode.Unsupported, "a tag, which is not supported: write the value alone"
+	case n.Tag == "!!bool":
+		return decode.Bool, n.Value
+	case n.Tag == "!!int":
+		return decode.Whole, n.Value
+	case n.Tag == "!!float" && strings.Contains(n.Value, "."):
+		return decode.Fraction, n.Value
 	}
-	return decode.Unsupported, "something else"
+	return decode.String, n.Value
 }
 
-// defineAnchor defines the name only after its value is complete. So a value cannot contain itself.
-func (c *converter) defineAnchor(n *ast.AnchorNode) decode.Value {
-	before := c.expanded
-	value := c.convert(n.Value)
-	c.anchors[n.Name.GetToken().Value] = anchor{value: value, size: c.expanded - before}
-	return value
-}
-
-// resolveAlias returns the anchor's value, at the place of the alias. No message names the alias, because it may be a
-// secret that begins with a star.
-func (c *converter) resolveAlias(n *ast.AliasNode) decode.Value {
-	target, defined := c.anchors[n.Value.GetToken().Value]
+// resolveAlias returns the anchor's value, at the place of the alias.
+func (c *converter) resolveAlias(n *yaml.Node) decode.Value {
+	target, defined := c.anchors[n.Alias]
 	switch {
 	case !defined:
-		c.fail(n, "this alias has no anchor above it: define one with &, or put a string that begins with * in quotes")
+		c.fail(n, noAnchor)
 	case c.aliased+target.size > maxAliased:
 		c.fail(n, "the aliases make the file too large: check that this is the right file")
 		target = anchor{}
@@ -103,28 +111,18 @@ func (c *converter) resolveAlias(n *ast.AliasNode) decode.Value {
 	return target.value
 }
 
-func (c *converter) items(n *ast.SequenceNode) (items []decode.Value) {
-	for _, node := range n.Values {
-		item := c.convert(node)
-		if text, ok := misreadAddress(node); ok {
-			item = decode.Value{Shape: decode.String, Text: text, At: item.At}
-		}
-		items = append(items, item)
-	}
-	return items
-}
-
 // members converts a mapping. Its own keys win over merged ones, and an earlier merged group wins over a later one.
-func (c *converter) members(n *ast.MappingNode) (members []decode.Member) {
+func (c *converter) members(n *yaml.Node) []decode.Member {
+	members := make([]decode.Member, 0, len(n.Content)/2)
 	var merged []decode.Member
 	taken := map[string]bool{}
-	for _, pair := range n.Values {
-		if pair.Key.IsMergeKey() {
-			merged = append(merged, c.mergedMembers(pair.Value)...)
+	for pair := range slices.Chunk(n.Content, 2) {
+		if pair[0].Tag == "!!merge" {
+			merged = append(merged, c.mergedMembers(pair[1])...)
 			continue
 		}
-		name := c.convert(pair.Key)
-		members = append(members, decode.Member{Name: name, Value: c.convert(pair.Value)})
+		name := c.convert(pair[0])
+		members = append(members, decode.Member{Name: name, Value: c.convert(pair[1])})
 		taken[name.Text] = true
 	}
 	for _, member := range merged {
@@ -137,7 +135,7 @@ func (c *converter) members(n *ast.MappingNode) (members []decode.Member) {
 }
 
 // mergedMembers returns the members of the groups after a merge key, <<.
-func (c *converter) mergedMembers(n ast.Node) (members []decode.Member) {
+func (c *converter) mergedMembers(n *yaml.Node) (members []decode.Member) {
 	value := c.convert(n)
 	groups := []decode.Value{value}
 	if value.Shape == decode.Sequence {
@@ -150,29 +148,4 @@ func (c *converter) mergedMembers(n ast.Node) (members []decode.Member) {
 		members = append(members, group.Members...)
 	}
 	return members
-}
-
-// misreadAddress repairs host:port in {join: [10.0.0.1:7946]}. The parser reads it as a key and a value, although YAML
-// requires white space after a key's colon.
-func misreadAddress(n ast.Node) (string, bool) {
-	mapping, ok := n.(*ast.MappingNode)
-	if !ok || mapping.IsFlowStyle || len(mapping.Values) != 1 {
-		return "", false
-	}
-	pair := mapping.Values[0]
-	switch pair.Value.(type) {
-	case *ast.StringNode, *ast.IntegerNode:
-	default:
-		return "", false
-	}
-	key := pair.Key.GetToken()
-	value := pair.Value.GetToken()
-	colon := pair.Start.Position.Column
-	sameLine := key.Position.Line == value.Position.Line
-	touchesKey := colon == key.Position.Column+len(key.Value)
-	touchesValue := value.Position.Column == colon+1
-	if key.Type == token.StringType && sameLine && touchesKey && touchesValue {
-		return key.Value + ":" + value.Value, true
-	}
-	return "", false
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/goccy/go-yaml"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/jatah-io/jatah/server/internal/config"
 	"github.com/jatah-io/jatah/test/kit/expect"
