@@ -132,13 +132,13 @@ func TestCloseLogsWhatHasBecomeOfTheCounts(t *testing.T) {
 			s.startOthers(0)
 			s.cfg.Join, s.cfg.Expect = testnode.Addrs(3), 3
 			s.embed()
-		}, warn, outside, false},
+		}, info, saved, false},
 		"server that never joined": {true, func(s *closeScene) {
 			s.startOthers(0)
 			s.cfg.Join, s.cfg.Expect = testnode.Addrs(3), 3
 			s.node = s.others.Open(closingHost, s.cfg)
 		}, info, "no counts to hand over", false},
-		"peer that stands aside": {true, func(s *closeScene) {
+		"peer that stands aside": {false, func(s *closeScene) {
 			s.peerOf(2)
 			s.isolate()
 			time.Sleep(35 * time.Second)

@@ -69,9 +69,13 @@ func TestGoldenOfSnapshots(t *testing.T) {
 	}
 	want := unpacked{Snapshot{partition: 2, history: keptHistory, at: hour}, []Record{*keptRecord("2")}}
 	golden.Fields(t, "snapshots", want, write, func(in *wire.Reader) (got unpacked) {
-		for _, got.Snapshot = range ReadSnapshots(in, hour+7, partitions) {
+		file := File{In: wire.NewStream(bytes.NewReader(in.Unknown())), At: hour + 7, Partitions: partitions}
+		for got.Snapshot = range file.Snapshots {
+			got.records = bytes.Clone(got.records)
 			in.Fail(got.each(func(r *Record) { got.all = append(got.all, *r) }))
 		}
+		in.Reset(nil)
+		in.Fail(file.In.Err())
 		got.records = nil
 		return got
 	})

@@ -1,23 +1,18 @@
 package statefile
 
 import (
-	"bufio"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gofrs/flock"
 )
 
-// An orphan is a state file of this cluster whose node does not run. A node takes an orphan over in three steps.
-// It renames the file to NODE@RANDOM.state, so that its own lock covers the file. It reads the file.
+// An orphan is a file of this cluster whose node does not run. A node takes an orphan over in three steps.
+// It renames the file to NODE@RANDOM.state or .limits, so that its own lock covers the file. It reads the file.
 // It removes the file after its own next write. A crash between the steps leaves an orphan again.
 //
 // If a node has found its own file, the other nodes probably return under their names too. They need their files
@@ -32,15 +27,11 @@ const (
 	orphanTimeout = 30 * time.Second
 	// lockRetries is how often a node tries to get its own lock, with orphanPoll between two tries.
 	lockRetries = 50
+	// predecessorWait is how long after its start a new node expects the node that it replaces to stop.
+	predecessorWait = 5 * time.Minute
+	// predecessorPoll is how often the new node looks whether that has happened.
+	predecessorPoll = 250 * time.Millisecond
 )
-
-// stateFile is a file in the directory that may be an orphan.
-type stateFile struct {
-	path    string
-	holder  string // the path of the files of the node that has it, without a suffix
-	header  stateHeader
-	written time.Time
-}
 
 // Ready is closed when the node has read the files that it starts with, and their records have reached their owners.
 func (d *Dir) Ready() <-chan struct{} { return d.ready }
@@ -48,27 +39,72 @@ func (d *Dir) Ready() <-chan struct{} { return d.ready }
 // takeFirstOrphans takes the orphans over that the node needs before it joins. In a cluster that is one file for a node
 // with a new name. The node would grow beyond its size if it read all files before their keys can go to other nodes.
 func (d *Dir) takeFirstOrphans() {
-	needsFile := d.hasNewName
+	needsFile, hasCurrent := d.hasNewName, false
 	for _, f := range d.otherFiles() {
-		// A node with seeds gets the keys of a running predecessor over the network.
-		if d.hasNewName && !d.cfg.HasSeeds && d.inUse(f) {
-			d.cfg.Logger.Warn("another running node holds a state file, so this node starts without that usage; "+
-				"stop a node before you start its replacement, or join the two in a cluster",
-				"file", f.path, "held_by", f.header.Node)
+		if d.inUse(f) {
+			d.noteRunning(f)
 			continue
 		}
-		replacesCluster := d.cfg.Alone && d.hasNewName && !f.header.Alone
-		interrupted := d.cfg.Alone && d.holds(f)
-		wanted := needsFile || replacesCluster || interrupted
-		if !wanted {
+		// A release that could not read a file has set it aside, or has left it beside a file in the current format. No
+		// other file has its contents.
+		passedOver := f.setAside || hasCurrent && f.header.isFormer()
+		replacesCluster := d.cfg.Alone && !f.header.Alone
+		inherited := d.hasNewName && (passedOver || !f.hasLimits && (needsFile || replacesCluster))
+		leftHere := d.holds(f) && (d.cfg.Alone || f.hasLimits || f.setAside)
+		if !inherited && !leftHere {
 			continue
 		}
-		if taken := d.takeOver(f); taken {
-			needsFile = false
+		if d.takeOver(f) && !f.hasLimits && !f.setAside {
+			needsFile, hasCurrent = false, hasCurrent || !f.header.isFormer()
 		}
 	}
-	if d.cfg.Alone {
-		close(d.ready)
+	if d.hasNewName {
+		d.takeLoneLimits()
+	}
+}
+
+// takeLoneLimits reads the published limits that have not come with the keys of their node, because those keys are gone
+// or unusable. In the second case the limits stay, so that the operator can repair the pair.
+func (d *Dir) takeLoneLimits() {
+	for _, f := range d.otherFiles() {
+		if !f.hasLimits || d.inUse(f) {
+			continue
+		}
+		if keys, exists := lookUp(f.holder + ".state"); !exists {
+			d.takeOver(f)
+		} else if d.isUnusable(keys) {
+			d.readInPlace(f)
+		}
+	}
+}
+
+// noteRunning remembers the node of a file as a possible predecessor. A node with seeds needs none, because it gets the
+// keys of a running node over the network.
+func (d *Dir) noteRunning(f stateFile) {
+	if !d.hasNewName || d.cfg.HasSeeds || slices.Contains(d.running, f.holder) {
+		return
+	}
+	d.running = append(d.running, f.holder)
+	d.cfg.Logger.Warn("another running node holds a state file, so this node starts without that usage, and copies "+
+		"it if that node stops soon", "file", f.path, "held_by", f.header.Node, "within", predecessorWait)
+}
+
+// runPredecessors copies the files of the nodes that ran when this one started, if they stop soon. Such a node may be
+// an unrelated neighbour that returns, so its files stay.
+func (d *Dir) runPredecessors() {
+	left, deadline := slices.Clone(d.running), time.Now().Add(predecessorWait)
+	for len(left) > 0 && time.Now().Before(deadline) && d.sleep(predecessorPoll) {
+		left = slices.DeleteFunc(left, func(holder string) (stopped bool) {
+			if d.inUse(stateFile{holder: holder}) {
+				return false
+			}
+			for _, f := range d.otherFiles() {
+				if f.holder == holder {
+					d.readInPlace(f)
+				}
+			}
+			return true
+		})
 	}
 }
 
@@ -84,6 +120,9 @@ func (d *Dir) runOrphans() {
 	} else {
 		d.eachOrphan(d.readInPlace)
 	}
+	if d.AwaitsOthers() && !d.awaitOthers() {
+		return
+	}
 	close(d.ready)
 	for d.sleep(orphanDelay) {
 		if d.eachOrphan(d.takeOver) {
@@ -96,18 +135,14 @@ func (d *Dir) runOrphans() {
 func (d *Dir) eachOrphan(read func(stateFile) bool) (done bool) {
 	taken := false
 	for _, f := range d.otherFiles() {
-		if d.inUse(f) {
+		if slices.Contains(d.running, f.holder) || d.inUse(f) {
 			continue
 		}
-		if !d.awaitOwners() {
+		if !f.hasLimits && (!d.awaitOwners() || !d.await(d.cfg.Engine.CanRestore)) {
 			return false
 		}
-		if !d.await(d.cfg.Engine.CanRestore) {
-			return false
-		}
-		if read(f) {
+		if read(f) && !f.hasLimits {
 			taken = true
-			d.cfg.Restored()
 		}
 	}
 	if !taken {
@@ -150,70 +185,24 @@ func (d *Dir) sleep(duration time.Duration) bool {
 	}
 }
 
-// otherFiles lists the state files of this cluster that the node has not read, the newest first.
-func (d *Dir) otherFiles() (files []stateFile) {
-	entries, err := os.ReadDir(d.cfg.Dir)
-	if err != nil {
-		d.cfg.Logger.Warn("cannot look for the state files of former nodes", "err", err)
-	}
-	d.writing.Lock()
-	defer d.writing.Unlock()
-	for _, e := range entries {
-		name, isState := strings.CutSuffix(e.Name(), ".state")
-		holder, _, _ := strings.Cut(name, "@")
-		f := stateFile{path: filepath.Join(d.cfg.Dir, e.Name()), holder: filepath.Join(d.cfg.Dir, holder)}
-		alreadyRead := f.path == d.path || slices.Contains(d.merged, f.path)
-		if !isState || !e.Type().IsRegular() || alreadyRead {
-			continue
+// otherFiles lists the files that the node has not taken over, the newest first. It leaves out the unusable ones.
+func (d *Dir) otherFiles() []stateFile {
+	merged := d.mergedFiles()
+	return slices.DeleteFunc(d.list(), func(f stateFile) bool {
+		isMerged := slices.ContainsFunc(merged, func(other stateFile) bool { return other.path == f.path })
+		if d.isOwn(f) || isMerged || d.isUnusable(f) {
+			return true
 		}
-		f.header = peekHeader(f.path)
-		f.written, _ = time.Parse(time.RFC3339Nano, f.header.Written) // a file without a time comes last
-		own := d.header()
-		switch {
-		case f.header.Format != own.Format:
-			d.logUnusable(f, "its header is unreadable or damaged")
-		case f.header.Cluster != own.Cluster: // another cluster may share the directory
-		case f.header.Version != own.Version:
-			d.logUnusable(f, fmt.Sprintf("its format is version %d, this program reads version %d",
-				f.header.Version, own.Version))
-		default:
-			files = append(files, f)
+		err := f.header.check(d.headerFor(f))
+		if err != nil && !d.inUse(f) {
+			d.use(f, func() error { return err })
 		}
-	}
-	slices.SortStableFunc(files, func(a, b stateFile) int { return b.written.Compare(a.written) })
-	return files
-}
-
-// logUnusable names a file once. The file stays, because it may belong to another cluster or program.
-// The caller holds d.writing.
-func (d *Dir) logUnusable(f stateFile, reason string) {
-	if d.unusable[f.path] {
-		return
-	}
-	if _, err := os.Stat(f.path); err != nil { // another node may have taken the file over
-		return
-	}
-	d.unusable[f.path] = true
-	d.cfg.Logger.Error("the state file of another node cannot be used; restore or remove it",
-		"file", f.path, "err", reason)
-}
-
-// peekHeader returns the header of a file, or the zero header.
-func peekHeader(path string) (h stateHeader) {
-	f, err := os.Open(path)
-	if err != nil {
-		return h
-	}
-	defer f.Close()
-	line, _ := bufio.NewReaderSize(f, stateHeaderSize).ReadSlice('\n')
-	if json.Unmarshal(line, &h) != nil {
-		return stateHeader{}
-	}
-	return h
+		return err != nil
+	})
 }
 
 // holds says that the node's own lock covers a file.
-func (d *Dir) holds(f stateFile) bool { return f.holder+".state" == d.path }
+func (d *Dir) holds(f stateFile) bool { return f.holder == d.base }
 
 // inUse says that the node of a file runs.
 func (d *Dir) inUse(f stateFile) bool {
@@ -239,74 +228,72 @@ func (d *Dir) lockHolder(f stateFile) (unlock func(), err error) {
 	}, nil
 }
 
+// use runs one step on the file of another node, and reports whether that has worked. A failure makes the file
+// unusable, unless another node was quicker and has taken the file.
+func (d *Dir) use(f stateFile, step func() error) bool {
+	err := step()
+	if err == nil {
+		return true
+	}
+	if _, statErr := os.Stat(f.path); !errors.Is(statErr, fs.ErrNotExist) {
+		d.reject(f, err)
+	}
+	return false
+}
+
 // readInPlace reads an orphan and leaves it in its place.
 func (d *Dir) readInPlace(f stateFile) bool {
-	keysErr := d.loadKeys(f.path, f.header)
-	limitsErr := d.loadLimitsOf(f)
-	if err := errors.Join(keysErr, limitsErr); err != nil {
-		d.cfg.Logger.Error("the state file of a former node cannot be read", "file", f.path, "err", err)
+	return d.use(f, func() error { return d.read(f, slices.Contains(d.running, f.holder)) })
+}
+
+// takeOver reads a file if it is an orphan, and says whether it did. Keys bring the published limits of their node.
+func (d *Dir) takeOver(f stateFile) (taken bool) {
+	files := []stateFile{f}
+	if limits, exists := lookUp(f.holder + ".limits"); exists && !f.hasLimits && !f.setAside && !d.holds(f) {
+		files = []stateFile{limits, f}
 	}
-	return true
-}
-
-// loadLimitsOf reads the published limits of the node that has a file.
-func (d *Dir) loadLimitsOf(f stateFile) error {
-	path := f.holder + ".limits"
-	want := d.limitsHeader()
-	want.Node = peekHeader(path).Node
-	return d.loadLimits(path, want)
-}
-
-// takeOver reads a file if it is an orphan, and says whether it did.
-func (d *Dir) takeOver(f stateFile) bool {
-	path := strings.TrimSuffix(d.path, ".state") + "@" + rand.Text() + ".state"
-	err := d.claim(f, path)
-	if errors.Is(err, errLocked) || errors.Is(err, fs.ErrNotExist) { // its node runs, or another node was quicker
+	// An unusable file keeps its name, by which the operator knows it.
+	files = slices.DeleteFunc(files, func(f stateFile) bool {
+		return d.isUnusable(f) || !d.use(f, func() error { return d.prepare(f) })
+	})
+	if len(files) == 0 || files[len(files)-1].path != f.path {
 		return false
 	}
-	if err == nil {
-		err = d.loadKeys(path, f.header)
+	for _, claimed := range d.claim(files) {
+		taken = d.use(claimed, func() error { return d.read(claimed, d.holds(f)) })
+		if taken {
+			d.mu.Lock()
+			d.merged = append(d.merged, claimed)
+			d.mu.Unlock()
+		}
 	}
-	if err != nil {
-		d.cfg.Logger.Error("the state file of a former node cannot be taken over", "file", f.path, "err", err)
-		return false
-	}
-	d.writing.Lock()
-	defer d.writing.Unlock()
-	d.merged = append(d.merged, path)
-	return true
+	return taken
 }
 
-// claim renames an orphan, and moves the published limits of its node into this node's file.
-func (d *Dir) claim(f stateFile, path string) error {
-	unlock, err := d.lockHolder(f)
+// claim renames files of one node, and returns them under their new names. It returns none if that node runs.
+func (d *Dir) claim(files []stateFile) (claimed []stateFile) {
+	unlock, err := d.lockHolder(files[0])
 	if err != nil {
-		return err
-	}
-	defer unlock()
-	if err := os.Rename(f.path, path); err != nil {
-		return err
-	}
-	if d.holds(f) { // an earlier takeover by this node was interrupted
+		if !errors.Is(err, errLocked) {
+			d.reject(files[0], notWritable(err))
+		}
 		return nil
 	}
-	_ = os.Remove(f.holder + ".state.tmp") // a crash may have left it
-	if err := d.loadLimitsOf(f); err != nil {
-		return err
+	defer unlock()
+	if !d.holds(files[0]) {
+		_ = os.Remove(files[0].holder + ".state.tmp") // a crash may have left it
 	}
-	d.retireLimitsOf(f)
-	return nil
-}
-
-// retireLimitsOf removes the published limits of a former node, once this node has saved them in its own file.
-func (d *Dir) retireLimitsOf(f stateFile) {
-	path := f.holder + ".limits"
-	if _, err := os.Stat(path); err != nil {
-		return
+	for _, f := range files {
+		renamed := f
+		renamed.path, renamed.holder = d.base+"@"+rand.Text()+".state", d.base
+		if f.hasLimits {
+			renamed.path = d.base + "@" + rand.Text() + ".limits"
+		}
+		if d.use(f, func() error { return os.Rename(f.path, renamed.path) }) {
+			claimed = append(claimed, renamed)
+		}
 	}
-	if err := d.writeLimits(); err == nil { // writeLimits logs the error
-		_ = os.Remove(path) // nobody reads it again
-	}
+	return claimed
 }
 
 // lockWithRetries is lockFile for the node's own lock. Another node holds that lock for a moment while it takes the

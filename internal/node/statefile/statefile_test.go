@@ -37,6 +37,15 @@ func TestGoldenOfAFrame(t *testing.T) {
 
 var ofN1 = stateHeader{Format: stateFormat, Version: stateVersion, Node: "n1", Cluster: "jatah"}
 
+// readState returns the payload of a file.
+func readState(data []byte, own stateHeader) ([]byte, error) {
+	e, err := openEnvelope(io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data))), own)
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(e.payload)
+}
+
 // Every cut and every flipped bit of a file is noticed.
 func TestDamagedStateIsNoticed(t *testing.T) {
 	path, seed := filepath.Join(t.TempDir(), "n1.state"), scale.FirstSeed()
@@ -49,13 +58,13 @@ func TestDamagedStateIsNoticed(t *testing.T) {
 		t.Fatal(errors.Join(writeErr, readErr, err))
 	}
 	for n := range good {
-		if _, err := readState(good[:n], ofN1); !errors.Is(err, errForeign) {
-			t.Fatalf("%d of %d bytes: got %v, want errForeign", n, len(good), err)
+		if _, err := readState(good[:n], ofN1); !errors.Is(err, errDamaged) {
+			t.Fatalf("%d of %d bytes: got %v, want errDamaged", n, len(good), err)
 		}
 		bad := bytes.Clone(good)
 		bad[n] ^= 1 << rand.New(rand.NewPCG(seed, uint64(n))).IntN(8)
-		if _, err := readState(bad, ofN1); !errors.Is(err, errForeign) {
-			t.Fatalf("seed %d: byte %d changed: got %v, want errForeign", seed, n, err)
+		if _, err := readState(bad, ofN1); err == nil {
+			t.Fatalf("seed %d: byte %d has changed unnoticed", seed, n)
 		}
 	}
 }

@@ -1,0 +1,79 @@
+package cluster_test
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/limittest"
+)
+
+// In a container, each start has a new host name.
+func TestABlockIsFoundUnderANewName(t *testing.T) {
+	for what, fault := range map[string]func(dir string){
+		"without the keys": func(dir string) { os.Remove(dir + "/a.state") },
+		"after a run on a full disk": func(dir string) {
+			for _, tmp := range []string{"b.limits.tmp", "b.state.tmp"} { // a directory in the way fails every write
+				os.MkdirAll(filepath.Join(dir, tmp, "x"), 0o700)
+				defer os.RemoveAll(filepath.Join(dir, tmp))
+			}
+			b, _, _ := embedWithState(t, dir, "b")
+			b.Close()
+		},
+	} {
+		dir := t.TempDir()
+		leaveUsageAndBlock(t, dir, "a")
+		fault(dir)
+		for _, name := range []string{"c", "d"} {
+			n, l, _ := embedWithState(t, dir, name)
+			expect.Equal(t, what+": blocked at "+name, l.Take(t.Context(), "evil", 1).Blocked, true)
+			n.Close()
+		}
+		left, _ := filepath.Glob(dir + "/*.limits")
+		expect.Equal(t, what+": files", left, []string{filepath.Join(dir, "d.limits")})
+	}
+}
+
+// A deployment starts the new container before it stops the old one.
+func TestANewNodeCopiesTheFilesOfAPredecessorThatStopsSoon(t *testing.T) {
+	t.Parallel()
+	for what, c := range map[string]struct {
+		isNew, copies bool
+		overlap       time.Duration
+	}{
+		"a predecessor":            {true, true, time.Minute},
+		"a neighbour that stays":   {true, false, 6 * time.Minute},
+		"a node with its own file": {false, false, time.Minute},
+	} {
+		dir := t.TempDir()
+		synctest.Test(t, func(t *testing.T) {
+			a, atA, _ := embedWithState(t, dir, "a")
+			if !c.isNew {
+				b, _, _ := embedWithState(t, dir, "b")
+				b.Close()
+			}
+			atA.Take(t.Context(), "k", 30)
+			time.Sleep(2 * stateInterval)
+			_, l, log := embedWithState(t, dir, "b")
+			expect.Equal(t, what+": warns", log.Count(slog.LevelWarn, "held_by=a") == 1, c.isNew)
+			time.Sleep(c.overlap)
+			expect.Equal(t, what+": remaining while a runs", limittest.Peek(t, l, "k").Remaining, 100)
+			atA.Take(t.Context(), "k", 10)
+			limittest.SetOverride(t, a, perDay.Name, jatah.Override{Key: "evil", Block: true})
+			a.Close()
+
+			time.Sleep(time.Second)
+			expect.Equal(t, what+": has the usage", limittest.Peek(t, l, "k").Remaining == 60, c.copies)
+			expect.Equal(t, what+": has the block", l.Take(t.Context(), "evil", 1).Blocked, c.copies)
+			time.Sleep(2 * time.Minute)
+			_, atA, _ = embedWithState(t, dir, "a")
+			expect.Equal(t, what+": remaining when a returns", limittest.Peek(t, atA, "k").Remaining, 60)
+			expect.Equal(t, what+": blocked when a returns", atA.Take(t.Context(), "evil", 1).Blocked, true)
+		})
+	}
+}

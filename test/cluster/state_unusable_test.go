@@ -1,0 +1,208 @@
+package cluster_test
+
+import (
+	"bytes"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/limittest"
+	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/test/kit/substr"
+	"github.com/jatah-io/jatah/test/kit/testlog"
+	"github.com/jatah-io/jatah/test/kit/testnode"
+)
+
+// leaveUsageAndBlock runs a standalone node, which takes 40 tokens of the key k, and blocks the key evil.
+func leaveUsageAndBlock(t *testing.T, dir, name string) {
+	t.Helper()
+	n, l, _ := openWithState(t, dir, name)
+	l.Take(t.Context(), "k", 40)
+	limittest.SetOverride(t, n, perDay.Name, jatah.Override{Key: "evil", Block: true})
+	expect.Is(t, "Close", n.Close(), nil)
+}
+
+func embedWithState(t *testing.T, dir, name string) (*jatah.Node, *jatah.Limiter, *testlog.Log) {
+	t.Helper()
+	log := &testlog.Log{}
+	n, err := jatah.Start(t.Context(), jatah.Config{Node: name, StateDir: dir, Logger: log.Logger()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { n.Close() })
+	return n, n.MustDefine(perDay), log
+}
+
+// editFile changes a file, and returns its new contents.
+func editFile(t *testing.T, path string, edit func([]byte) []byte) []byte {
+	t.Helper()
+	data, err := os.ReadFile(path)
+	if err == nil {
+		data = edit(data)
+		err = os.WriteFile(path, data, 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
+func wantFile(t *testing.T, what, pattern string, want []byte) {
+	t.Helper()
+	paths, _ := filepath.Glob(pattern)
+	if len(paths) != 1 {
+		t.Errorf("%s: %s matches %v, want one file", what, pattern, paths)
+	} else if got, err := os.ReadFile(paths[0]); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("%s: %s has changed: %v", what, paths[0], err)
+	}
+}
+
+func stateProblems(t *testing.T, n *jatah.Node) []inspect.Finding {
+	t.Helper()
+	report, err := testnode.Internal(n).Inspect().Doctor(t.Context())
+	expect.Is(t, "Doctor", err, nil)
+	return slices.DeleteFunc(report.Findings, func(f inspect.Finding) bool { return f.Check != "state" || f.Note })
+}
+
+func replacing(old, with string) func([]byte) []byte {
+	return func(b []byte) []byte { return bytes.Replace(b, []byte(old), []byte(with), 1) }
+}
+
+func flipBit(b []byte) []byte {
+	b[len(b)-40] ^= 4
+	return b
+}
+
+var fileFaults = map[string]struct {
+	edit func([]byte) []byte
+	says string
+}{
+	"torn":            {func(b []byte) []byte { return b[:len(b)-5] }, "checksum ... backup"},
+	"empty":           {func([]byte) []byte { return nil }, "header ... backup"},
+	"one bit":         {flipBit, "checksum ... backup"},
+	"not ours":        {func([]byte) []byte { return bytes.Repeat([]byte("x"), 1<<16) }, "header"},
+	"a header only":   {func(b []byte) []byte { return b[:bytes.IndexByte(b, '\n')+1] }, "truncated"},
+	"a later version": {replacing(`"version":5`, `"version":6`), "version 6 ... version 5 ... release"},
+	"another cluster": {replacing(`"cluster":"jatah"`, `"cluster":"blue"`), `"blue" ... "jatah" ... cluster.name`},
+}
+
+func TestAServerDoesNotStartEmptyBesideAnUnusableFile(t *testing.T) {
+	for fault, c := range fileFaults {
+		for _, file := range []string{"n1.state", "n1.limits"} {
+			for _, name := range []string{"n1", "new"} {
+				if fault == "another cluster" && file == "n1.limits" && name == "new" {
+					continue // beside usable keys, this is the file of a neighbour
+				}
+				dir, what := t.TempDir(), fault+" in "+file+" at "+name
+				leaveUsageAndBlock(t, dir, "n1")
+				path := filepath.Join(dir, file)
+				data := editFile(t, path, c.edit)
+				cfg := testnode.Config{Node: name, StateDir: dir, Logger: slog.New(slog.DiscardHandler)}
+				for range 2 { // a supervisor tries again
+					_, err := testnode.TryOpen(t.Context(), cfg)
+					expect.ErrorSays(t, what, err, jatah.ErrConfig, path+" ... "+c.says+" ... move "+path)
+				}
+				wantFile(t, what, path, data)
+
+				expect.Is(t, what, os.Remove(path), nil) // as the error says
+				n, l, _ := openWithState(t, dir, name)
+				expect.Equal(t, what+": the block stays", l.Take(t.Context(), "evil", 1).Blocked, file == "n1.state")
+				expect.Equal(t, what+": the usage stays", limittest.Peek(t, l, "k").Remaining == 60, file == "n1.limits")
+				n.Close()
+			}
+		}
+	}
+}
+
+func TestAnEmbeddedNodeKeepsAnUnusableFileAndReportsIt(t *testing.T) {
+	t.Parallel()
+	for fault, c := range fileFaults {
+		for name, kept := range map[string]string{"n1": "/n1.state.bad-*", "new": "/n1.state"} {
+			dir, what := t.TempDir(), fault+" at "+name
+			synctest.Test(t, func(t *testing.T) {
+				leaveUsageAndBlock(t, dir, "n1")
+				data := editFile(t, dir+"/n1.state", c.edit)
+				n, l, _ := embedWithState(t, dir, name)
+				expect.Equal(t, what+": remaining", limittest.Peek(t, l, "k").Remaining, 100)
+				expect.Equal(t, what+": the block stays", l.Take(t.Context(), "evil", 1).Blocked, true)
+				p := stateProblems(t, n)
+				if len(p) != 1 || !substr.InOrder(p[0].Problem+p[0].Advice, "n1.state ... "+c.says) {
+					t.Errorf("%s: the doctor reports %v", what, p)
+				}
+				if name == "n1" {
+					n.Close()
+					n, _, _ = embedWithState(t, dir, name)
+					expect.Equal(t, what+": problems after a restart", len(stateProblems(t, n)), 1)
+				}
+				time.Sleep(time.Minute)
+				wantFile(t, what, dir+kept, data)
+				paths, _ := filepath.Glob(dir + kept)
+				expect.Is(t, what, os.Remove(paths[0]), nil)
+				expect.Equal(t, what+": problems without the file", len(stateProblems(t, n)), 0)
+			})
+		}
+	}
+}
+
+// Three servers stop together, and some of them cannot use their files afterwards.
+func TestAServerWithAnUnusableFileServesOnlyIfOthersHaveItsKeys(t *testing.T) {
+	scale.SkipIfSmall(t)
+	t.Parallel()
+	for _, c := range []struct {
+		pattern, cluster string
+		serves           bool
+	}{
+		{"n1.*", "", true}, {"n1.limits", "", true},
+		{"n?.*", "", false}, {"n?.limits", "", false}, {"none", "renamed", false},
+	} {
+		dir := t.TempDir()
+		synctest.Test(t, func(t *testing.T) {
+			cfg := testnode.Config{StateDir: dir, Limits: []jatah.Limit{perDay}, Secret: limittest.Secret(1)}
+			var wg sync.WaitGroup
+			nodes := testnode.StartCluster(t, 3, cfg).Nodes()
+			limittest.Resolve(nodes[0], perDay.Name).Take(t.Context(), "k", 40)
+			limittest.SetOverride(t, nodes[0], perDay.Name, jatah.Override{Key: "evil", Block: true})
+			time.Sleep(2 * stateInterval)
+			for _, n := range nodes {
+				wg.Go(func() { n.Close() })
+			}
+			wg.Wait()
+			damaged, _ := filepath.Glob(filepath.Join(dir, c.pattern))
+			for _, path := range slices.DeleteFunc(damaged, func(p string) bool { return filepath.Ext(p) == ".lock" }) {
+				editFile(t, path, flipBit)
+			}
+			keys, _ := os.ReadFile(dir + "/n1.state")
+
+			next := testnode.NewCluster(t, scale.FirstSeed())
+			cfg.Join, cfg.Cluster = testnode.Addrs(3), c.cluster
+			for i := range nodes {
+				wg.Go(func() { nodes[i], _ = next.TryOpen(i+1, cfg) })
+			}
+			wg.Wait()
+			time.Sleep(5 * time.Second)
+			expect.Equal(t, c.pattern+": refuses calls", testnode.Internal(nodes[0]).AwaitsCluster(), !c.serves)
+			if c.serves {
+				l := limittest.Resolve(nodes[0], perDay.Name)
+				expect.Is(t, "Ready", nodes[0].Ready(), nil)
+				expect.Equal(t, "remaining", limittest.Peek(t, l, "k").Remaining, 60)
+				expect.Equal(t, "blocked", l.Take(t.Context(), "evil", 1).Blocked, true)
+				expect.InRange(t, "problems", len(stateProblems(t, nodes[1])), 1, 2)
+				return
+			}
+			time.Sleep(30 * time.Second)
+			for _, n := range nodes {
+				expect.ErrorSays(t, c.pattern, testnode.Internal(n).Err(), jatah.ErrConfig, "cannot be used ... move")
+				n.Close()
+			}
+			wantFile(t, c.pattern, dir+"/n1.state", keys)
+		})
+	}
+}
