@@ -79,7 +79,7 @@ func (n Node) reportUnknown(member Node, f *Field, target reflect.Value) {
 	if f.Noun != "" {
 		what = "a field of " + f.Noun
 	}
-	if n.doc.problems > MaxProblems { // the error is not reported, and a suggestion is costly
+	if n.doc.problems > MaxProblems {
 		member.ReportName("is not %s", what)
 		return
 	}

@@ -5,8 +5,7 @@ import (
 	"slices"
 )
 
-// MaxProblems is the number of errors that are worth showing. A document reports one more, so that its
-// reader can say that there are others.
+// MaxProblems is the number of errors that are worth showing. Later ones get no suggestions, which are costly.
 const MaxProblems = 100
 
 // Document receives the errors of one document. It is not safe for concurrent use.
@@ -85,9 +84,7 @@ func (n Node) ReportName(format string, args ...any) { n.reportAt(n.name, format
 func (n Node) reportAt(at Value, format string, args ...any) {
 	n.doc.problems++
 	n.invalidate()
-	if n.doc.problems <= MaxProblems+1 {
-		n.doc.Problem(at, n.Path, fmt.Sprintf(format, args...))
-	}
+	n.doc.Problem(at, n.Path, fmt.Sprintf(format, args...))
 }
 
 func (n Node) invalidate() {

@@ -51,8 +51,10 @@ func TestImportReadsFilesAsTheyAreSaved(t *testing.T) {
 		"key,used,reset_at,plan\nacme,1200.0,2028-01-01 00:00:00+00,\\N\n":               "",
 		" key | used | reset_at\n-----+---+---\n acme | 1200 | " + end + "\n(1 row)\n\n": "",
 		old + "acme,,1200,0,1200," + end + ",1,key=acme\n":                               "",
-		"key,used,reset_at,Remarks\nacme,1200," + end + ",\"M\xfcller\ncalled\"\n":       "ignoring the columns [\"Remarks\"]\n",
-		"key,used,reset_at\nacme,1200,2028-01-01 07:00\n":                                "reading times without a zone as Asia/Jakarta\n",
+
+		"key,used,reset_at,Remarks\nacme,1200," + end + ",\"M\xfcller\ncalled\"\n": "ignoring the columns [\"Remarks\"]\n",
+
+		"key,used,reset_at\nacme,1200,2028-01-01 07:00\n": "reading times without a zone as Asia/Jakarta\n",
 	} {
 		expect.Equal(t, fmt.Sprintf("%q", text), usageIn(t, text), note+"\"acme\" 1200  2028-01-01T00\n")
 	}

@@ -18,9 +18,14 @@ func (l *loader) parseYAML(file Document) decode.Node {
 	if tree.Root == nil {
 		return decode.Node{}
 	}
+	before := len(l.problems)
 	doc := &decode.Document{
-		Problem: func(at decode.Value, path, text string) { l.problem(placeOf(at), path, "%s", text) },
-		Place:   func(at decode.Value) string { return placeOf(at).String() },
+		Problem: func(at decode.Value, path, text string) {
+			if !l.problems[before:].tooMany() {
+				l.problem(placeOf(at), path, "%s", text)
+			}
+		},
+		Place: func(at decode.Value) string { return placeOf(at).String() },
 	}
 	return doc.Root(*tree.Root, "")
 }

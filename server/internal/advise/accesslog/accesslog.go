@@ -1,8 +1,8 @@
 // Package accesslog parses the access logs of web servers and yields their requests in time order.
 //
 // A format is a list of JSON fields or a regular expression. The combined format of nginx and Apache, and the JSON of
-// Caddy and Traefik, are built in. A line may be in the wrapper of Docker, Kubernetes or syslog. Memory use is constant.
-// Logs are untrusted: a string from this package may contain any bytes, so escape it before displaying it.
+// Caddy and Traefik, are built in. A line may be in the wrapper of Docker, Kubernetes or syslog. Memory use is
+// constant. Logs are untrusted: a string from this package may contain any bytes, so escape it before displaying it.
 package accesslog
 
 import (
