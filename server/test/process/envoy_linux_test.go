@@ -274,8 +274,8 @@ limits: [{name: api, rate: 3/d}]
 trusted_proxies: [127.0.0.1]
 edge:
   rules:
-    - {name: keys, path: /key, limits: [{limit: api, key: "header:X-Api-Key"}]}
-    - {name: cookies, path: /cookie, limits: [{limit: api, key: "cookie:sid"}]}
+    - {name: keys, path: /key, limits: [{limit: api, key: "sha256:header:X-Api-Key"}]}
+    - {name: cookies, path: /cookie, limits: [{limit: api, key: "sha256:cookie:sid"}]}
 `)
 	f := extAuthz.start(t, nodes, startApp(t), "# authorization_request", "authorization_request",
 		"YOUR_TOKEN", envoyToken)
