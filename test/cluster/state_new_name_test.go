@@ -16,7 +16,8 @@ import (
 // In a container, each start has a new host name.
 func TestABlockIsFoundUnderANewName(t *testing.T) {
 	for what, fault := range map[string]func(dir string){
-		"without the keys": func(dir string) { os.Remove(dir + "/a.state") },
+		"without the keys":    func(dir string) { os.Remove(dir + "/a.state") },
+		"beside damaged keys": func(dir string) { editFile(t, dir+"/a.state", flipBit) },
 		"after a run on a full disk": func(dir string) {
 			for _, tmp := range []string{"b.limits.tmp", "b.state.tmp"} { // a directory in the way fails every write
 				os.MkdirAll(filepath.Join(dir, tmp, "x"), 0o700)
@@ -34,8 +35,10 @@ func TestABlockIsFoundUnderANewName(t *testing.T) {
 			expect.Equal(t, what+": blocked at "+name, l.Take(t.Context(), "evil", 1).Blocked, true)
 			n.Close()
 		}
-		left, _ := filepath.Glob(dir + "/*.limits")
+		left, _ := filepath.Glob(dir + "/[b-z]*.limits")
 		expect.Equal(t, what+": files", left, []string{filepath.Join(dir, "d.limits")})
+		_, err := os.Stat(dir + "/a.limits")
+		expect.Equal(t, what+": a.limits stays", err == nil, what == "beside damaged keys")
 	}
 }
 

@@ -40,6 +40,8 @@ func (d *Dir) Ready() <-chan struct{} { return d.ready }
 // with a new name. The node would grow beyond its size if it read all files before their keys can go to other nodes.
 func (d *Dir) takeFirstOrphans() {
 	needsFile, hasCurrent := d.hasNewName, false
+	own := peekHeader(d.keysPath())
+	wasMember := own.Format == stateFormat && !own.Alone
 	for _, f := range d.otherFiles() {
 		if d.inUse(f) {
 			d.noteRunning(f)
@@ -48,8 +50,8 @@ func (d *Dir) takeFirstOrphans() {
 		// A release that could not read a file has set it aside, or has left it beside a file in the current format. No
 		// other file has its contents.
 		passedOver := f.setAside || hasCurrent && f.header.isFormer()
-		replacesCluster := d.cfg.Alone && !f.header.Alone
-		inherited := d.hasNewName && (passedOver || !f.hasLimits && (needsFile || replacesCluster))
+		replacesCluster := d.cfg.Alone && !f.header.Alone && (d.hasNewName || wasMember)
+		inherited := d.hasNewName && passedOver || !f.hasLimits && (needsFile || replacesCluster)
 		leftHere := d.holds(f) && (d.cfg.Alone || f.hasLimits || f.setAside)
 		if !inherited && !leftHere {
 			continue

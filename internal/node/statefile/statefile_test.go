@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -93,5 +94,22 @@ func TestStateName(t *testing.T) {
 		}
 		expect.Equal(t, "another node with the file "+got, seen[got], "")
 		seen[got] = name
+	}
+}
+
+// A crash tears only the last frame, so a bad frame before a good one has cost changes that were confirmed.
+func TestOnlyTheLastFrameMayBeTorn(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "n1.limits")
+	err := errors.Join(os.WriteFile(path, nil, 0o600), appendFrame(path, []byte("a")), appendFrame(path, []byte("b")),
+		appendFrame(path, []byte("c")))
+	frames, readErr := os.ReadFile(path)
+	expect.Is(t, "writing", errors.Join(err, readErr), nil)
+	d := &Dir{cfg: Config{Logger: slog.New(slog.DiscardHandler)}}
+	for whole, want := range []error{errDamaged, errDamaged, nil} {
+		bad := bytes.Clone(frames)
+		bad[whole*(frameHeader+1)+frameHeader] ^= 1
+		changes, err := d.appendChanges(nil, stateFile{}, bad)
+		expect.Is(t, "error", err, want)
+		expect.Equal(t, "changes before the damage", len(changes), whole)
 	}
 }

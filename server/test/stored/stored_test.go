@@ -9,7 +9,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http/httptest"
 	"net/url"
 	"os"
@@ -211,6 +210,10 @@ func TestEveryEarlierFileOpensWhole(t *testing.T) {
 			withFixture(t, e.Name(), func(f *fixture) {
 				f.run(f.want.Nodes, f.wantWhole)
 				f.run(f.want.Nodes, f.wantWhole) // on the files that this version has written
+				for _, path := range slices.Concat(f.files("*/*.state"), f.files("*/*.limits")) {
+					file, _ := os.ReadFile(path)
+					expect.Equal(f, path+" has the current format", bytes.Contains(file, []byte(`"version":5,`)), true)
+				}
 				expect.Equal(f, "files that were set aside", f.files("*/*.bad-*"), nil)
 				if version, _, _ := strings.Cut(e.Name(), "-"); version != "v5" {
 					kept, _ := os.ReadFile(filepath.Join(f.dir, "state/n1/n1.state."+version))
@@ -256,17 +259,16 @@ func TestFilesThatAReleaseHasPassedOverAreFound(t *testing.T) {
 
 // The documented backup: the files of all nodes go into the directory of one new node.
 func TestABackupRestoresIntoAClusterWithOtherNamesAndAnotherSize(t *testing.T) {
-	for _, size := range []int{1, 2, 5} {
+	for _, names := range [][]string{{"a"}, {"a", "b"}, {"a", "b", "c", "d", "e"}, {"n2"}, {"n2", "b"}} {
 		withFixture(t, "v5-cluster", func(f *fixture) {
-			var names []string
-			for i := range size {
-				names = append(names, fmt.Sprint("new", i))
-			}
+			backup := f.TempDir()
 			f.run(f.want.Nodes, func([]*jatah.Node) { // the copy is made while the nodes run
 				for _, name := range f.want.Nodes {
-					f.must(os.CopyFS(filepath.Join(f.dir, "state", names[0]), os.DirFS(filepath.Join(f.dir, "state", name))))
+					f.must(os.CopyFS(backup, os.DirFS(filepath.Join(f.dir, "state", name))))
 				}
 			})
+			f.must(os.RemoveAll(filepath.Join(f.dir, "state")))
+			f.must(os.CopyFS(filepath.Join(f.dir, "state", names[0]), os.DirFS(backup)))
 			f.want.Usage = slices.DeleteFunc(f.want.Usage, func(u usage) bool { return u.Limit == "split" })
 			f.run(names, f.wantWhole)
 			f.run(names, f.wantWhole)
