@@ -1,0 +1,35 @@
+package hybrid
+
+import (
+	"context"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+)
+
+// Reserve is like Take, but also allows a request whose tokens are due within maxWait, with a Delay: see [Take].
+// A maxWait of 0 or less accepts no delay, even from a queue.
+func (l *Limiter) Reserve(ctx context.Context, key string, cost int64, maxWait time.Duration) (d Decision) {
+	if err := CheckKey(key); err != nil {
+		return l.invalid(err)
+	}
+	if l.takeWithoutDelay(&d, key, cost) {
+		return d
+	}
+	take := Take{Limiter: l, Key: key, Cost: cost, MaxWait: max(maxWait, 1)} // a MaxWait of 0 would accept any delay
+	return l.e.BeginAll(ctx, []Take{take}).Finish(ctx).Decisions[0]
+}
+
+// takeWithoutDelay allows and counts a take if this node has the tokens now. Otherwise it changes nothing.
+func (l *Limiter) takeWithoutDelay(d *Decision, key string, cost int64) bool {
+	if l.hasParent() {
+		var shortcut LocalTakeAll
+		if !shortcut.Take([]Take{{Limiter: l, Key: key, Cost: cost}}) {
+			return false
+		}
+		*d = shortcut.Decision(0)
+		return true
+	}
+	var r request
+	return r.init(l, key, owner.Take, cost) && r.takeAtOnce(d, l.e.Now())
+}
