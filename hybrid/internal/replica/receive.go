@@ -204,11 +204,12 @@ func (s *Store) rejects(p *Partition) bool {
 	if p.state.owns() && s.cfg.ShuttingDown() {
 		return true
 	}
-	keptElsewhere := !p.state.upToDate()
+	b := s.cfg.Budget
+	keptElsewhere, isFull := !p.state.upToDate(), beyondMargin(b.Bytes(), b.MaxBytes())
 	if p.state.owns() {
-		keptElsewhere = s.cfg.HasStateFiles
+		keptElsewhere, isFull = s.cfg.HasStateFiles, s.overCapacity(b.Bytes())
 	}
-	if !keptElsewhere || !s.overCapacity(s.cfg.Budget.Bytes()) {
+	if !keptElsewhere || !isFull {
 		return false
 	}
 	s.Rejected.Add(1)

@@ -90,3 +90,24 @@ func TestPartsHaveNames(t *testing.T) {
 		t.Errorf("%d parts are named %v", budget.Parts, seen)
 	}
 }
+
+func TestTheDefaultBoundsOnlyKeys(t *testing.T) {
+	for _, c := range []struct{ keys, bytes, wantKeys, wantBytes int64 }{
+		{0, 0, 1_200_000, 448 << 20},
+		{1000, 0, 1000, 448 << 20},
+		{12_000_000, 0, 12_000_000, 4480 << 20},
+		{0, 64 << 20, math.MaxInt64, 64 << 20},
+	} {
+		want := budget.Usage{Keys: c.wantKeys, Bytes: c.wantBytes}
+		if got := budget.Configured(c.keys, c.bytes).Bound(); got != want {
+			t.Errorf("Configured(%d, %d) has the bound %v, want %v", c.keys, c.bytes, got, want)
+		}
+	}
+	features := func(b *budget.Budget) [7]int64 {
+		return [...]int64{b.ChosenBytes(), b.ForInline(), b.ForQuotas(), b.ForDenials(), b.ForPublished(),
+			b.ForOverrides(), b.ForTop()}
+	}
+	if got, want := features(budget.Configured(0, 0)), features(budget.New(0, 0)); got != want {
+		t.Errorf("the default gives other features %v, want %v, as without a bound", got, want)
+	}
+}

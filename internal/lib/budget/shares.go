@@ -2,12 +2,12 @@ package budget
 
 import "math"
 
-// share returns 1/n of the byte bound, or of 2 GiB if there is none.
+// share returns 1/n of ChosenBytes, or of 2 GiB if the operator has set no bound.
 func (b *Budget) share(n int64) int64 {
-	if b.maxBytes == math.MaxInt64 {
+	if b.chosenBytes == math.MaxInt64 {
 		return 2 << 30 / n
 	}
-	return b.maxBytes / n
+	return b.chosenBytes / n
 }
 
 // ForInline returns the bytes that the limits of recent requests may take.
@@ -18,7 +18,9 @@ func (b *Budget) ForQuotas() int64 { return b.share(8) }
 
 // FitsBalance reports whether the fallback may track the balance of another key. Balances are only hints and are
 // retained until their keys refill, so they must leave most of the budget to the records.
-func (b *Budget) FitsBalance() bool { return !b.Tight() && b.Part(Escrow) < b.share(4) }
+func (b *Budget) FitsBalance() bool {
+	return !b.Tight() && b.Part(Escrow) < min(b.share(4), b.maxBytes/4)
+}
 
 // FitsCheck reports whether a node may store a key for a check, which takes nothing, given that it has so many keys
 // besides those in the budget. Checks of invented keys must leave half of the budget to keys with usage.
@@ -27,7 +29,7 @@ func (b *Budget) FitsCheck(otherKeys int64) bool {
 }
 
 // ForBacklog returns the spare bytes for backlogs when the budget is full.
-func (b *Budget) ForBacklog() int64 { return b.share(32) }
+func (b *Budget) ForBacklog() int64 { return min(b.share(32), b.maxBytes/32) }
 
 // FitsBacklog reports whether the fallback may begin the backlog of another key. Some backlogs, and the balances that
 // backlogs leave behind, are stored beyond ForBacklog. So the fallback stops once the part Escrow has taken the node a
