@@ -36,9 +36,10 @@ type LimitStats struct {
 // MemoryStats describes the memory that a node uses for keys. All fields are gauges.
 type MemoryStats struct {
 	Keys, MaxKeys int64            // keys that the node owns, and their bound; 0: unlimited
-	Used, Limit   int64            // bytes, and their bound; 0: unlimited
+	Used, Limit   int64            // bytes, and their bound
 	Parts         map[string]int64 // bytes by purpose
 	Full          bool             // a new key did not fit in the last few seconds
+	Flooded       string           // while Full, the limit that has too many keys
 }
 
 // ForwardStats counts the requests that a node forwarded to the owners of their keys.

@@ -43,8 +43,12 @@ func (w *review) checkFailures(name string, r *healthReport) {
 			"Packets are lost or owners are slow: look for findings about packets, and at the CPU usage of all nodes.")
 	}
 	if r.MemoryFull {
-		w.problem("memory", who, name+" has no capacity for new keys.",
-			"Raise max_memory. You may also need to raise max_keys.")
+		what := name + " has no capacity for new keys"
+		if r.Flooded != "" { // an older member names none
+			what += fmt.Sprintf(" of the limit %q", r.Flooded)
+		}
+		w.problem("memory", who, what+".",
+			"Find the client that sends so many keys, or raise max_memory. You may also need to raise max_keys.")
 	}
 	if r.StateFailures > 0 {
 		w.problem("state", who, fmt.Sprintf("%s could not write its state %d times since it started.",

@@ -54,6 +54,8 @@ type healthReport struct {
 	LateOwners  []string // that it has found late in the last minute
 	Unconnected []string // the servers to which a stateless node has no stream
 
+	Flooded string // see inspect.MemoryStats
+
 	ahead, uncertainty time.Duration // how far its clock is ahead of this node's, and the uncertainty
 }
 
@@ -94,7 +96,7 @@ func (ch *Checker) buildReport(ctx context.Context) healthReport {
 	c.Forwards = s.Forward.Sent
 	c.ForwardsTimedOut = s.Forward.TimedOut
 	c.StateFailures = s.StateFailures
-	c.MemoryFull = s.Memory.Full
+	c.MemoryFull, c.Flooded = s.Memory.Full, s.Memory.Flooded
 	c.Panics, c.HandoffsLost = s.Panics, s.HandoffsLost
 	for o := range ch.overrides.LiveOverrides("") {
 		// An instance lacks the limits of other services. The servers have them all, and report a missing one.
