@@ -7,44 +7,54 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/lib/budget"
 )
 
-// limitMemory derives Go's soft memory limit from max_memory, unless GOMEMLIMIT is set. It adds a quarter for garbage,
-// and a fixed amount for everything but keys. A container needs 40 MiB more: for the binary's code, and for what a
-// flood allocates during one collection.
-func limitMemory(keys int64, log *slog.Logger) {
-	if keys == 0 || os.Getenv("GOMEMLIMIT") != "" {
-		return
+// tuneCollector fits the garbage collector to the memory for keys, until ctx ends. Call it before the node starts,
+// because a restore makes garbage too. It leaves alone what the environment sets with GOMEMLIMIT or GOGC.
+//
+// It lowers GOGC while the node holds many keys. By default the heap doubles between collections, and records have no
+// pointers, so more collections cost little.
+func tuneCollector(ctx context.Context, keys *budget.Budget, log *slog.Logger) {
+	setsLimit, setsPercent := os.Getenv("GOMEMLIMIT") == "", os.Getenv("GOGC") == ""
+	if setsLimit {
+		limit := softLimit(keys.MaxBytes(), 0)
+		debug.SetMemoryLimit(limit)
+		log.Info("the garbage collector has a soft limit derived from max_memory; set GOMEMLIMIT to override it",
+			"max_memory", keys.MaxBytes(), "soft_limit", limit)
 	}
-	limit := keys + keys/4 + 110<<20
-	debug.SetMemoryLimit(limit)
-	log.Info("the garbage collector has a soft limit derived from max_memory; set GOMEMLIMIT to override it",
-		"max_memory", keys, "soft_limit", limit)
+	go func() {
+		heap := []metrics.Sample{
+			{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+		lastLimit, lastPercent := softLimit(keys.MaxBytes(), 0), 100 // setting either stops the world
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(time.Second):
+			}
+			metrics.Read(heap)
+			live, scanned, stacks := heap[0].Value.Uint64(), heap[1].Value.Uint64(), heap[2].Value.Uint64()
+			if limit := softLimit(keys.MaxBytes(), int64(live+stacks)); setsLimit && limit != lastLimit {
+				debug.SetMemoryLimit(limit)
+				lastLimit = limit
+			}
+			if percent := gcPercent(live, scanned); setsPercent && percent != lastPercent {
+				debug.SetGCPercent(percent)
+				lastPercent = percent
+			}
+		}
+	}()
 }
 
-// paceCollector lowers GOGC while the node holds many keys, until ctx ends. It does nothing if the environment sets
-// GOGC. By default the heap doubles between collections. Records have no pointers, so more collections cost little.
-func paceCollector(ctx context.Context) {
-	if os.Getenv("GOGC") != "" {
-		return
-	}
-	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
-	last := 100
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(time.Second):
-		}
-		metrics.Read(heap)
-		live := heap[0].Value.Uint64()
-		scanned := heap[1].Value.Uint64()
-		if percent := gcPercent(live, scanned); percent != last {
-			debug.SetGCPercent(percent)
-			last = percent
-		}
-	}
-}
+// softLimit returns Go's soft memory limit for a bound on the bytes of keys. It adds a quarter, for garbage or for the
+// partitions of a failed node, and a fixed amount for everything but keys. A container needs 40 MiB more: for the
+// binary's code, and for what a flood allocates during one collection.
+//
+// More may be in use, as when a state file is beyond the default bound. The limit then stays above that, because the
+// collector would otherwise take half of the CPU, and free nothing.
+func softLimit(keys, inUse int64) int64 { return max(keys+keys/4+110<<20, inUse+64<<20) }
 
 // gcPercent allows as much garbage as the collector has to scan, and 8 MiB more. It goes in steps from 20 to 100.
 func gcPercent(live, scanned uint64) int {

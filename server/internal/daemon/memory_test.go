@@ -15,3 +15,11 @@ func TestOnlyAHeapOfRecordsIsCollectedSooner(t *testing.T) {
 		}
 	}
 }
+
+func TestTheSoftLimitStaysAboveWhatIsInUse(t *testing.T) {
+	for _, c := range []struct{ keys, inUse, want int64 }{{256, 0, 430}, {256, 340, 430}, {448, 2000, 2064}} { // MiB
+		if got := softLimit(c.keys<<20, c.inUse<<20) >> 20; got != c.want {
+			t.Errorf("softLimit(%d, %d) = %d, want %d", c.keys, c.inUse, got, c.want)
+		}
+	}
+}
