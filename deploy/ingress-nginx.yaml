@@ -12,6 +12,7 @@ metadata:
     # If your controller forbids snippets, remove them and turn off h2c in the application.
     nginx.ingress.kubernetes.io/configuration-snippet: |
       auth_request_set $jatah_status $upstream_status;
+      auth_request_set $jatah_meant $upstream_http_jatah_status;
       auth_request_set $jatah_retry $upstream_http_retry_after;
       auth_request_set $jatah_ratelimit $upstream_http_ratelimit;
       error_page 403 = @denied;
@@ -21,6 +22,12 @@ metadata:
       }
     nginx.ingress.kubernetes.io/server-snippet: |
       location @denied {
+        if ($jatah_meant = 503) {
+          add_header Retry-After $jatah_retry always;
+          add_header Access-Control-Allow-Origin * always;
+          add_header Access-Control-Expose-Headers Retry-After always;
+          return 503;
+        }
         if ($jatah_status ~ "403$") {
           add_header Retry-After $jatah_retry always;
           add_header RateLimit $jatah_ratelimit always;

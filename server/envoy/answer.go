@@ -60,19 +60,19 @@ func (c call) answer(all []descriptor) *rlsv3.RateLimitResponse {
 	if c.server.cfg.Headers && tightest != nil {
 		response.ResponseHeadersToAdd = tightest.headers()
 	}
-	if deniedByEmptyShare(all) {
+	if deniedByOutage(all) {
 		status := &corev3.HeaderValue{Key: web.StatusHeader, Value: strconv.Itoa(http.StatusServiceUnavailable)}
 		response.ResponseHeadersToAdd = append(response.ResponseHeadersToAdd, status)
 	}
 	return response
 }
 
-// deniedByEmptyShare reports whether the call is denied, but only because this node's shares are used up in an outage.
+// deniedByOutage reports whether the call is denied, but only because owners are unresponsive.
 // The answer stays OVER_LIMIT, because Envoy lets a request pass after an error by default.
-func deniedByEmptyShare(all []descriptor) (denied bool) {
+func deniedByOutage(all []descriptor) (denied bool) {
 	for i := range all {
 		if d := &all[i]; d.limiter != nil && d.denies() {
-			if !d.decision.EmptyShare {
+			if !d.decision.EmptyShare && d.decision.Source != jatah.SourceDeny {
 				return false
 			}
 			denied = true
