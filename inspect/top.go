@@ -14,8 +14,7 @@ type Top struct {
 	Missing  []string   // members that did not respond, or failed within Config.Grace; sorted
 }
 
-// LimitTop has the top keys of one limit. The counts cover Span: the last minute, or less after a start. They add the
-// current minute to a proportional part of the previous one.
+// LimitTop has the top keys of one limit. The counts cover Span: the last 50 to 60 s, or less after a start.
 //
 // Nodes count in bounded memory, so each TopKey states its error. The true count is between the stated count and that
 // count plus the error. Above 20000 requests a second per limit, a node counts only one request in Sample. That adds

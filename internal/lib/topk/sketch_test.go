@@ -63,31 +63,34 @@ func TestSketchBounds(t *testing.T) {
 				t.Fatalf("k %d: slot %d is out of place", k, i)
 			}
 		}
-		if total := model.total(); sum != total || s.Floor() > total/int64(k) {
+		total := model.total()
+		if sum > total || s.Floor() > total/int64(k) {
 			t.Fatalf("k %d: the counts add up to %d of %d, the floor is %d", k, sum, total, s.Floor())
 		}
+		summary := s.summary()
 		for key, n := range model {
-			least, most := s.bounds(key)
+			x := summary.Find(key)
+			least, most := x.Count, x.Count+x.Error
 			if n < least || n > most {
 				t.Fatalf("k %d: %s counts %d, said to be from %d to %d", k, key, n, least, most)
 			}
-			if n > sum/int64(k) && !s.has(key) {
-				t.Fatalf("k %d: %s counts %d of %d and is not kept", k, key, n, sum)
+			if _, kept := s.index[key]; !kept && n > total/int64(k) {
+				t.Fatalf("k %d: %s counts %d of %d and is not kept", k, key, n, total)
 			}
 		}
 	}
 }
 
-// The bounds hold across two windows, and after a merge with other nodes' counts.
+// The bounds hold across steps, and after a merge with other nodes' counts.
 func TestRecentBounds(t *testing.T) {
 	scale.SkipUnderRace(t)
 	rng := seeded(t)
 	const nodes = 3
 	for round := range scale.Pick(2, 5) {
 		var all []Summary
-		this, was := exact{}, exact{}
-		part := rng.Float64()
-		now := clock.Instant(Window).Add(time.Duration((1 - part) * float64(Window)))
+		truth := exact{}
+		now := clock.Instant(Window).Add(time.Duration(rng.Int64N(int64(Step))))
+		span := now.Sub(clock.Instant(Step))
 		for range nodes {
 			r := NewRecent(0)
 			tick := int64(0)
@@ -100,11 +103,13 @@ func TestRecentBounds(t *testing.T) {
 					model.add(key, n)
 				}
 			}
-			stream(rng, 1.1, 3000, 20_000, 10, note(was))
-			r.Tick(clock.Instant(Window))
-			stream(rng, 1.1, 3000, 20_000, 10, note(this))
+			stream(rng, 1.1, 3000, 6000, 10, note(exact{})) // this step leaves the window
+			for at := Step; at <= Window; at += Step {
+				r.Tick(clock.Instant(at))
+				stream(rng, 1.1, 3000, 6000, 10, note(truth))
+			}
 			s := r.Summary(now)
-			if s.Sample != 1 || s.Span != Window {
+			if s.Sample != 1 || s.Span != span {
 				t.Fatalf("round %d: sample %d, span %v", round, s.Sample, s.Span)
 			}
 			if rng.IntN(2) == 0 {
@@ -112,22 +117,13 @@ func TestRecentBounds(t *testing.T) {
 			}
 			all = append(all, s)
 		}
-		part = 1 - float64(now.Sub(clock.Instant(Window)))/float64(Window)
 		m := Merge(all)
-		truth := map[string]float64{}
-		for key, n := range this {
-			truth[key] += float64(n)
-		}
-		for key, n := range was {
-			truth[key] += part * float64(n)
-		}
-		const rounding = 2 * nodes
 		for key, n := range truth {
 			x := m.Find(key)
-			if n < float64(x.Count)-rounding || n > float64(x.Count+x.Error)+rounding {
-				t.Fatalf("round %d: %s counts %.1f, said to be from %d to %d", round, key, n, x.Count, x.Count+x.Error)
+			if n < x.Count || n > x.Count+x.Error {
+				t.Fatalf("round %d: %s counts %d, said to be from %d to %d", round, key, n, x.Count, x.Count+x.Error)
 			}
-			if rate := float64(x.Count) / Window.Seconds(); x.Rate < rate-1e-6 || x.Rate > rate+1e-6 {
+			if rate := float64(x.Count) / span.Seconds(); x.Rate < rate-1e-6 || x.Rate > rate+1e-6 {
 				t.Fatalf("%s: rate %v of a count of %d", key, x.Rate, x.Count)
 			}
 		}
@@ -169,29 +165,53 @@ func TestRecentSamples(t *testing.T) {
 	expect.Equal(t, "sampling interval at rest", r.every.Load(), 1)
 }
 
-// Counts fade after one minute and are gone after two.
+// A burst keeps its whole count, and so its rank, for as long as it is within the span.
 func TestRecentForgets(t *testing.T) {
-	scale.SkipUnderRace(t)
 	r := NewRecent(0)
-	r.Note("a", 100)
-	count := func(at time.Duration) int64 { s := r.Summary(clock.Instant(at)); return s.Find("a").Count }
+	r.Tick(clock.Instant(55 * time.Second))
+	r.Note("burst", 100)
+	r.Tick(clock.Instant(95 * time.Second))
+	r.Note("later", 70)
 	for _, c := range []struct {
-		at   time.Duration
-		want int64
-	}{{0, 100}, {59 * time.Second, 100}, {60 * time.Second, 100}, {90 * time.Second, 50}, {105 * time.Second, 25},
-		{119999 * time.Millisecond, 0}, {120 * time.Second, 0}, {time.Hour, 0}} {
-		if got := count(c.at); got != c.want {
-			t.Errorf("after %v: %d, want %d", c.at, got, c.want)
-		}
+		at, span time.Duration
+		first    string
+		count    int64
+	}{{97, 57, "burst", 100}, {109, 59, "burst", 100}, {110, 50, "later", 70}} {
+		s := r.Summary(clock.Instant(c.at * time.Second))
+		expect.Equal(t, "span", s.Span, c.span*time.Second)
+		want := Item{Key: c.first, Count: c.count, Rate: float64(c.count) / float64(c.span)}
+		expect.Equal(t, fmt.Sprintf("first key after %d s", c.at), s.Items[0], want)
 	}
 	if s := r.Summary(clock.Instant(time.Hour)); len(s.Items) != 0 {
 		t.Errorf("%v is left after an hour", s.Items)
 	}
-	r.Note("b", 60)
+	r.Note("b", 50)
 	if x := r.Summary(clock.Instant(time.Hour)); x.Items[0].Rate != 1 {
-		t.Errorf("60 in a minute: %v a second", x.Items[0].Rate)
+		t.Errorf("50 in 50 s: %v a second", x.Items[0].Rate)
 	}
 	expect.Equal(t, "first summary", NewRecent(5).Summary(5), Summary{Span: time.Second, Sample: 1})
+}
+
+// Among 50,000 users with six requests a minute each, one makes 300. That is a quarter of what a sketch without
+// a filter needs.
+func TestTheHeaviestOfManyUsersIsFirst(t *testing.T) {
+	scale.SkipUnderRace(t)
+	rng := seeded(t)
+	const users, requests, heavy = 50_000, 300_000, 300
+	r, now := NewRecent(0), clock.Instant(0)
+	for i := range requests {
+		if i%500 == 0 {
+			now = clock.Instant(int64(Window) / requests * int64(i))
+			r.Tick(now)
+		}
+		if i%(requests/heavy) == 0 {
+			r.Note("heavy", 1)
+		}
+		r.Note(strconv.Itoa(rng.IntN(users)), 1)
+	}
+	first := r.Summary(now).Items[0]
+	expect.Equal(t, "first key", first.Key, "heavy")
+	expect.InRange(t, "its count", first.Count, heavy/3, heavy)
 }
 
 // A million keys do not grow the sketch, and do not hide a heavy key.
@@ -231,7 +251,7 @@ func TestCountsSaturate(t *testing.T) {
 		r.Note("", 0)
 		r.Note("", -5)
 	}
-	m := Merge([]Summary{r.Summary(0), r.Summary(clock.Instant(Window) + 1), r.Summary(clock.Instant(Window) + 2)})
+	m := Merge([]Summary{r.Summary(0), r.Summary(clock.Instant(Step) + 1), r.Summary(clock.Instant(Step) + 2)})
 	expect.Equal(t, "items", len(m.Items), 1)
 	expect.Equal(t, "Count", m.Items[0].Count, math.MaxInt64)
 	expect.InRange(t, "Error", m.Items[0].Error, 0, math.MaxInt64)
