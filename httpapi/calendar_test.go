@@ -41,7 +41,7 @@ func TestARaiseLastsUntilTheWindowEnds(t *testing.T) {
 		a.want(201, "PUT /v1/limits/x", `{`+calendarMonth+`,"timezone":"Asia/Jakarta"}`)
 		a.want(200, "POST /v1/take", `{"limit":"x","key":"used"}`)
 		a.want(201, "PUT /v1/overrides", `{"limit":"x","key":"contract","rate":"1500/month"}`)
-		for target, warns := range map[string]bool{
+		for target, remains := range map[string]bool{
 			`"key":"unused"`: false, `"prefix":"p"`: false, `"key":"used"`: false, `"key":"contract"`: true,
 		} {
 			w := a.call("PUT", "/v1/overrides", `{"limit":"x",`+target+`,"rate":"2000/month","for":"window"}`)
@@ -49,8 +49,8 @@ func TestARaiseLastsUntilTheWindowEnds(t *testing.T) {
 			if !strings.Contains(got, want) || strings.Contains(got, "debt") {
 				t.Errorf("got %s, want %s and no debt", got, want)
 			}
-			if strings.Contains(got, "1500/month) is not restored") != warns {
-				t.Errorf("got %s, want a warning about the replaced override: %t", got, warns)
+			if strings.Contains(got, `"remains":{"limit":"x","key":"contract","rate":"1500/month"`) != remains {
+				t.Errorf("got %s, want the contract to remain: %t", got, remains)
 			}
 		}
 	})

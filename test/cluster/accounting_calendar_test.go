@@ -109,7 +109,7 @@ func TestMonthsAndOverridesOutliveRestarts(t *testing.T) {
 			t.Errorf("a wait must end with the override: %+v", d)
 		}
 		time.Sleep(time.Minute)
-		take("after the end of the override", 700, midnightOf(5, 1))
+		take("under the permanent override again", 2700, midnightOf(5, 1))
 	})
 }
 

@@ -24,33 +24,33 @@ func treeOf(t *networkTable) *bart.Table[*networkEntries] {
 	return t.tree.(*bart.Table[*networkEntries])
 }
 
-// networkEntries has the entries of one network. At least one of them is not nil.
+// networkEntries has the entries of one network. It has at least one.
 type networkEntries struct {
-	block, other *entry
-	bits         int // the length of the prefix
+	blocks, others entryList
+	bits           int // the length of the prefix
 
 	// These are versions of the table. Searches set them, so that the next ones can stop at the longest prefix.
 	// A change of the table thus need not visit any subnet.
 	unblockedIn atomic.Uint64 // neither this network nor a wider one has a block
-	onlyBlockIn atomic.Uint64 // this network has only a block, and no wider one has an entry
+	onlyBlockIn atomic.Uint64 // this network has only blocks, and no wider one has an entry
 }
 
-// with returns a table that has e for a network and the Block of o, and the previous entry. Both entries may be nil.
+// with returns a table that has e for a network and the rank of o, and the previous entry. Both entries may be nil.
 func (t *networkTable) with(network netip.Prefix, o *spec.Override, e *entry) (next *networkTable, old *entry) {
 	if t == nil {
 		t = &networkTable{tree: new(bart.Table[*networkEntries])}
 	}
 	entries := &networkEntries{bits: network.Bits()}
 	if before, ok := treeOf(t).Get(network); ok {
-		entries.block, entries.other = before.block, before.other
+		entries.blocks, entries.others = before.blocks, before.others
 	}
 	if o.Block {
-		old, entries.block = entries.block, e
+		entries.blocks, old = entries.blocks.withRank(o, e)
 	} else {
-		old, entries.other = entries.other, e
+		entries.others, old = entries.others.withRank(o, e)
 	}
 	next = &networkTable{version: t.version + 1}
-	if entries.block != nil || entries.other != nil {
+	if entries.blocks != nil || entries.others != nil {
 		next.tree = treeOf(t).InsertPersist(network, entries)
 	} else if next.tree = treeOf(t).DeletePersist(network); treeOf(next).Size() == 0 {
 		return nil, old
@@ -70,12 +70,12 @@ func (t *networkTable) find(inner netip.Prefix, now clock.Instant, accept filter
 	case longest == nil:
 		return nil
 	case longest.bits > inner.Bits(): // it covers only the beginning of inner
-	case longest.block != nil && accept(longest.block, now):
-		return longest.block
+	case len(longest.blocks) > 0 && accept(longest.blocks[0], now):
+		return longest.blocks[0]
 	case longest.onlyBlockIn.Load() == t.version:
 		return nil
-	case longest.unblockedIn.Load() == t.version && accept(longest.other, now):
-		return longest.other
+	case longest.unblockedIn.Load() == t.version && accept(longest.others[0], now):
+		return longest.others[0]
 	}
 	return t.search(inner, now, accept)
 }
@@ -88,16 +88,16 @@ func (t *networkTable) search(inner netip.Prefix, now clock.Instant, accept filt
 		if found++; found == 1 {
 			longest = entries
 		}
-		if entries.block != nil && accept(entries.block, now) {
-			return entries.block
+		if block := entries.blocks.first(now, accept); block != nil {
+			return block
 		}
-		hasBlock = hasBlock || entries.block != nil
-		if winner == nil && entries.other != nil && accept(entries.other, now) {
-			winner = entries.other
+		hasBlock = hasBlock || entries.blocks != nil
+		if winner == nil {
+			winner = entries.others.first(now, accept)
 		}
 	}
 	switch {
-	case found == 1 && longest.other == nil:
+	case found == 1 && longest.others == nil:
 		t.mark(&longest.onlyBlockIn)
 	case found > 0 && !hasBlock:
 		t.mark(&longest.unblockedIn)
@@ -117,11 +117,7 @@ func (t *networkTable) appendLists(lists []entryList) []entryList {
 		return lists
 	}
 	for _, entries := range treeOf(t).All() {
-		for _, e := range []*entry{entries.block, entries.other} {
-			if e != nil {
-				lists = append(lists, entryList{e})
-			}
-		}
+		lists = append(lists, entries.blocks, entries.others)
 	}
 	return lists
 }

@@ -30,11 +30,32 @@ type query struct {
 // filter selects entries, for example [entry.applies].
 type filter func(e *entry, now clock.Instant) bool
 
-// entryList has the entries of one prefix, or of the keys with one hash. A key or prefix has at most one block and one
-// other override, and blocks come first. A list is immutable, and nearly always has one entry.
+// entryList has the entries of one prefix or network, or of the keys with one hash, in the order of their rank. A key
+// or prefix has at most one entry of each rank. A list is immutable, and nearly always has one entry.
 type entryList []*entry
 
-// find returns the first accepted entry for a key, or nil. The entries of a prefix have the key "".
+// rank is lower for the override that wins: blocks come first, and a timed override before the permanent one.
+func rank(o *spec.Override) (n int) {
+	if !o.Block {
+		n += 2
+	}
+	if o.Until.IsZero() {
+		n++
+	}
+	return n
+}
+
+// first returns the first accepted entry of a prefix or a network, or nil.
+func (l entryList) first(now clock.Instant, accept filter) *entry {
+	for _, e := range l {
+		if accept(e, now) {
+			return e
+		}
+	}
+	return nil
+}
+
+// find returns the first accepted entry for a key, or nil.
 func (l entryList) find(key string, now clock.Instant, accept filter) *entry {
 	for _, e := range l {
 		if e.override.Key == key && accept(e, now) {
@@ -44,22 +65,29 @@ func (l entryList) find(key string, now clock.Instant, accept filter) *entry {
 	return nil
 }
 
-// with returns a list that has e for the Key and Block of o, and the previous entry. Both entries may be nil.
+// with returns a list that has e for the Key and rank of o, and the previous entry. Both entries may be nil.
 func (l entryList) with(o *spec.Override, e *entry) (next entryList, old *entry) {
+	return l.replace(e, func(other *spec.Override) bool { return other.Key == o.Key && rank(other) == rank(o) })
+}
+
+// withRank is like with, but ignores the Key, because a network has several spellings.
+func (l entryList) withRank(o *spec.Override, e *entry) (next entryList, old *entry) {
+	return l.replace(e, func(other *spec.Override) bool { return rank(other) == rank(o) })
+}
+
+func (l entryList) replace(e *entry, isOld func(*spec.Override) bool) (next entryList, old *entry) {
 	for _, other := range l {
-		if other.override.Key == o.Key && other.override.Block == o.Block {
+		if isOld(other.override) {
 			old = other
 		} else {
 			next = append(next, other)
 		}
 	}
-	switch {
-	case e == nil:
-		return next, old
-	case o.Block:
-		return slices.Insert(next, 0, e), old
+	if e != nil {
+		next = append(next, e)
+		slices.SortFunc(next, func(a, b *entry) int { return rank(a.override) - rank(b.override) })
 	}
-	return append(next, e), old
+	return next, old
 }
 
 // find returns the accepted entry for the key itself, or else for its smallest network, or else for its longest prefix,
@@ -137,7 +165,7 @@ type prefixTree struct {
 // find returns the accepted entry for the longest prefix of a key, or nil.
 func (t *prefixTree) find(key string, now clock.Instant, accept filter) (winner *entry) {
 	for t != nil && strings.HasPrefix(key, t.label) {
-		if e := t.entries.find("", now, accept); e != nil {
+		if e := t.entries.first(now, accept); e != nil {
 			winner = e
 		}
 		key = key[len(t.label):]

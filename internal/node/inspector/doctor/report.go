@@ -101,7 +101,7 @@ func (ch *Checker) buildReport(ctx context.Context) healthReport {
 	for o := range ch.overrides.LiveOverrides("") {
 		// An instance lacks the limits of other services. The servers have them all, and report a missing one.
 		ofAnotherService := ch.core.Stateless && c.Limits[o.Limit] == ""
-		if !ofAnotherService && ch.overrides.DescribeOverride(o).Unused != "" {
+		if !ofAnotherService && ch.overrides.CheckEffect(o) != nil {
 			c.UnusedOverrides++
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/internal/lib/cidr"
 	"github.com/jatah-io/jatah/internal/node/inspector/display"
 	"github.com/jatah-io/jatah/internal/node/inspector/keylist"
+	"github.com/jatah-io/jatah/internal/node/inspector/overrides"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -225,7 +226,8 @@ func (b *Baseline) warnNarrowerOverrides(t *text, o *spec.Override) {
 		}
 	}
 	if len(winners) > 0 {
-		t.addf("An override for a key or a longer prefix wins, so this does not apply to %s.", display.List(winners))
+		t.addf("An override for a key or a longer prefix wins, so this does not apply to %s.",
+			display.List(slices.Compact(winners)))
 	}
 }
 
@@ -266,13 +268,28 @@ func (b *Baseline) warnQuotaChange(t *text, o *spec.Override, after *probe) {
 		return // the usage ends with the override, and leaves no debt
 	}
 	later := before.applied
-	if before.Source == inspect.FromOverride && before.quotaOverride.Key == o.Key {
-		later = limit // the old override was replaced, and does not come back
+	if old := before.quotaOverride; before.Source == inspect.FromOverride && old.Key == o.Key && !old.Until.IsZero() {
+		later = quotaAfter(limit, old) // o has replaced it
 	}
 	if debt, lasts := debtAfter(after.applied, later); !o.Until.IsZero() && lasts > longDebt {
 		t.addf("The key keeps its usage when the override ends. Under %s, it can then be in debt by %d, and be "+
 			"denied for up to %s. To avoid that, reset the key then.", spec.DescribeQuota(later), debt, durationText(lasts))
 	}
+}
+
+// quotaAfter returns a limit under the quota that a key has when its timed override has ended.
+func quotaAfter(limit *spec.Spec, timed *overrides.Override) *spec.Spec {
+	if timed.Displaced == nil {
+		return limit
+	}
+	quota, isPlan := limit.Plans[timed.Displaced.Plan]
+	if !isPlan {
+		quota = spec.QuotaOf(&timed.Displaced.Override)
+	}
+	if under, err := limit.Under(quota); err == nil {
+		return &under
+	}
+	return limit
 }
 
 // ratePairs calls each with the rates of two quotas of one limit that correspond to each other.

@@ -93,6 +93,9 @@ func (k *probe) run(ctx context.Context, x *Explainer) {
 func (k *probe) findOverrides(x *Explainer, l *hybrid.Limiter) {
 	withAuthor := func(o spec.Override) *overrides.Override {
 		if stored, ok := x.overrides.Override(k.Limit, o); ok {
+			if o.Until.IsZero() && stored.Displaced != nil { // the timed override does not fit the limit
+				return stored.Displaced
+			}
 			return &stored
 		}
 		return &overrides.Override{Limit: k.Limit, Override: o} // it has ended a moment ago

@@ -188,6 +188,10 @@ func overrideText(o *overrides.Override, now time.Time) string {
 	if o.Note != "" {
 		s += fmt.Sprintf(" Note: %q", o.Note)
 	}
+	if o.Displaced != nil {
+		s += fmt.Sprintf(" After it, the permanent %s applies again (%s).", spec.Kind(o.Block),
+			spec.Describe(o.Displaced.Override))
+	}
 	return s
 }
 

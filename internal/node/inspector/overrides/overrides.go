@@ -3,6 +3,8 @@
 package overrides
 
 import (
+	"errors"
+	"fmt"
 	"iter"
 	"math"
 	"slices"
@@ -29,10 +31,13 @@ type Override struct {
 	By     string    // who set it: see audit.WithActor
 	At     time.Time // when it was set
 	Unused string    // why it has no effect on this node; empty if it has
+
+	Displaced *Override // the permanent override that applies when this one ends; may be nil
 }
 
 // Overrides lists the overrides of a limit that have not ended. "" stands for all limits. The list is sorted by limit,
-// and then by key or prefix. A prefix comes before a key of the same text. It reads local state.
+// and then by key or prefix. A prefix comes before a key of the same text, and a permanent override before the timed
+// one that has displaced it. It reads local state.
 func (l *Lister) Overrides(limit string) []Override {
 	return l.OverridesAfter(limit, Override{}, math.MaxInt).Overrides
 }
@@ -44,8 +49,8 @@ type OverridePage struct {
 	More      bool // others follow
 }
 
-// OverridesAfter returns up to count entries of [Lister.Overrides] that follow the Limit, Key, Prefix and Block of
-// after. That override need not exist any more. The zero Override stands for the beginning.
+// OverridesAfter returns up to count entries of [Lister.Overrides] that follow after. That override need not exist
+// any more. The zero Override stands for the beginning.
 func (l *Lister) OverridesAfter(limit string, after Override, count int) (page OverridePage) {
 	last := &published.Override{Limit: after.Limit, Override: after.Override}
 	for o := range l.LiveOverrides(limit) {
@@ -65,22 +70,23 @@ func (l *Lister) OverridesAfter(limit string, after Override, count int) (page O
 func (l *Lister) LiveOverrides(limit string) iter.Seq[*published.Override] {
 	return func(yield func(*published.Override) bool) {
 		now := time.Now()
-		for _, o := range l.core.Overrides.Sorted() {
-			underLimit := limit == "" || o.Limit == limit
-			if !underLimit || o.Ended(now) {
+		for _, entry := range l.core.Overrides.Sorted() {
+			if limit != "" && entry.Limit != limit {
 				continue
 			}
-			if !yield(o) {
-				return
+			for o := range entry.InForce(now).Both() {
+				if !yield(o) {
+					return
+				}
 			}
 		}
 	}
 }
 
-// Override finds the override with the Key, Prefix and Block of o, unless it has ended. It reads local state.
+// Override finds the override in force with the Key, Prefix and Block of o. It reads local state.
 func (l *Lister) Override(limit string, o spec.Override) (Override, bool) {
-	found := l.core.Overrides.Get(published.OverrideName(limit, o))
-	if found == nil || found.Ended(time.Now()) {
+	found := l.core.Overrides.Get(published.OverrideName(limit, o)).InForce(time.Now())
+	if found == nil {
 		return Override{}, false
 	}
 	return l.DescribeOverride(found), true
@@ -90,11 +96,33 @@ func (l *Lister) Override(limit string, o spec.Override) (Override, bool) {
 func (l *Lister) DescribeOverride(o *published.Override) Override {
 	out := Override{Limit: o.Limit, Override: o.Override, By: o.By, At: o.At}
 	out.Rates = slices.Clone(o.Rates)
-	limit, ok := l.core.Engine.Lookup(o.Limit)
-	if !ok {
-		out.Unused = "this node has no limit of this name"
-	} else if err := limit.CheckEffect(o.Override); err != nil {
+	if o.Displaced() != nil {
+		out.Displaced = new(l.DescribeOverride(o.Displaced()))
+	}
+	if err := l.CheckEffect(o); err != nil {
 		out.Unused = errtext.Message(err)
+	} else if timed := l.displacing(o); timed != nil {
+		out.Unused = fmt.Sprintf("a timed %s applies until %s UTC", spec.Kind(o.Block), timed.Until.Format(time.DateTime))
 	}
 	return out
+}
+
+var errNoLimit = errors.New("this node has no limit of this name")
+
+// CheckEffect returns an error if an override does not fit this node's definition of its limit.
+func (l *Lister) CheckEffect(o *published.Override) error {
+	limit, ok := l.core.Engine.Lookup(o.Limit)
+	if !ok {
+		return errNoLimit
+	}
+	return limit.CheckEffect(o.Override)
+}
+
+// displacing returns the timed override that applies in place of o, or nil.
+func (l *Lister) displacing(o *published.Override) *published.Override {
+	entry := l.core.Overrides.Get(published.OverrideName(o.Limit, o.Override))
+	if entry.Displaced() != o || entry.Ended(time.Now()) || l.CheckEffect(entry) != nil {
+		return nil
+	}
+	return entry
 }
