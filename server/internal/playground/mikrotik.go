@@ -33,6 +33,8 @@ func readSimpleQueue(f *form) simpleQueue {
 	q := simpleQueue{
 		maxLimit: f.speed("max-limit"), burstLimit: f.speed("burst-limit"), threshold: f.speed("burst-threshold"),
 	}
+	seconds, notBare := strconv.ParseUint(f.values.Get("burst-time"), 10, 64)
+	f.require(notBare != nil || seconds == 0, "burst-time", fmt.Sprintf("a number with a unit, such as %ds", seconds))
 	d, err := model.ParseDuration(f.values.Get("burst-time"))
 	inRange := d >= time.Second && d <= 10*time.Minute
 	f.require(err == nil && inRange && d%time.Second == 0, "burst-time", "whole seconds from 1s to 600s")

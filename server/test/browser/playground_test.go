@@ -175,8 +175,12 @@ func playgroundWithBadSettings(t *testing.T, address string) {
 	x.says("#unknown", `"brust"`)
 	x.fits()
 	x.reportPicture("playground-bad-360")
+	x.until(shown("[data-copy]:enabled") + " === 0") // the snippets are not those of the settings
 	x.keys("[value=steady]", " ")
 	x.reads("#lasts", "2.5 s")
+	x.until(shown("[data-copy]:enabled") + " === 3")
+	x.keys("#burst-time", kb.End+kb.Backspace)
+	x.says("#mikrotik [role=alert]", "a number with a unit, such as 16s")
 	x.until(shown("#limit [role=alert]") + " === 0")
 	x.clean("400")
 }

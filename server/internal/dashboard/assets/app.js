@@ -1,8 +1,8 @@
 // The page follows one stream of frames. It fetches keys and the history of the selected limit separately.
-import { put, count, rate } from "/dashboard/format.js";
+import { put, count, rate, moment } from "/dashboard/format.js";
 import { Stream, get, getLimit, setToken, hasToken, ApiError } from "/dashboard/stream.js";
 import { Chart } from "/dashboard/chart.js";
-import { tiles, members, Events, notices } from "/dashboard/views.js";
+import { tiles, members, Events, notices, withoutNode } from "/dashboard/views.js";
 import { Limits, definition, plans, sources, keys, denials } from "/dashboard/limits.js";
 import { readView, addressOf } from "/dashboard/address.js";
 import { Explanation } from "/dashboard/explain.js";
@@ -59,12 +59,10 @@ function open() {
 	if (view.find) q.set("find", view.find);
 	page.pinned = view.limit;
 	if (view.limit) q.set("limit", view.limit);
-	page.lastEvent = Date.now();
 	stream.open("/v1/dashboard/stream?" + q);
 }
 
 function receive(name, data) {
-	page.lastEvent = Date.now();
 	if (name === "history") begin(data);
 	else if (name === "frame") show(data);
 }
@@ -106,6 +104,8 @@ function link(state, why) {
 	put($("link"), { wait: "connecting", live: "live", lost: "reconnecting", token: "token needed" }[state]);
 	$("link").title = why;
 	$("login").hidden = state !== "token";
+	$("sign-out").hidden = state === "token" || !hasToken();
+	if (state !== "wait") showLoss(state === "lost" && !$("main").hidden ? why : "");
 	$("loading").hidden = state === "token" || state === "live" || !$("main").hidden;
 	put($("loading"), state === "lost" ? `Cannot load the dashboard: ${why}.` : "Loading …");
 	if (state === "token") {
@@ -123,11 +123,27 @@ function link(state, why) {
 	}
 }
 
+// showLoss says why the page has lost its node, and withdraws what it cannot know any more. "" ends the loss.
+function showLoss(why) {
+	$("lost").hidden = !why;
+	$("main").classList.toggle("stale", Boolean(why));
+	if (!why) return;
+	const since = moment(page.updated);
+	const text = `This page has had no contact with its node ${page.frame.node} since ${since}: ${why}.`;
+	put($("lost"), text + " What it still shows is from that time.");
+	document.title = "No contact – Jatah";
+	$("ready").hidden = true;
+	withoutNode(since);
+	explanation.withdraw(text);
+}
+
 function show(f) {
 	page.frame = f;
+	page.updated = Date.now();
 	if ($("link").dataset.state !== "live") link("live", "");
 	const names = f.limits.map((l) => l.name);
-	explanation.offer(names);
+	const known = f.limits.filter((l) => l.known).map((l) => l.name);
+	explanation.offer(names, [...known.filter((name) => name === page.limit), ...known]);
 	overrides.offer(names);
 	if ($("main").hidden) {
 		$("main").hidden = false;
@@ -298,11 +314,6 @@ document.addEventListener("visibilitychange", () => {
 	}
 });
 
-// A connection can die without an error. The page opens a new stream when even the heartbeats stop.
-setInterval(() => {
-	if ($("link").dataset.state === "live" && !page.asleep && Date.now() - page.lastEvent > 12000) open();
-}, 1000);
-
 $("scope").addEventListener("change", (e) => go({ scope: e.target.value }));
 
 let typing = 0;
@@ -318,11 +329,14 @@ $("login").addEventListener("submit", (e) => {
 	open();
 });
 
-$("other-token").addEventListener("click", () => {
+function signOut() {
 	stream.close();
 	setToken("");
+	delete document.body.dataset.role;
 	link("token", "");
-});
+}
+$("sign-out").addEventListener("click", signOut);
+$("other-token").addEventListener("click", signOut);
 
 const tabs = ["denied", "used"];
 for (const name of tabs) {

@@ -1,5 +1,5 @@
 // The form that blocks, raises or resets a key, or removes an override. No update of the page touches it.
-import { el, put, toggle, focusIsLost, keyText, quota, moment, visible } from "/dashboard/format.js";
+import { el, put, toggle, focusIsLost, keyText, quota, momentUTC, visible } from "/dashboard/format.js";
 import { getLimit, send, query, reason, ApiError } from "/dashboard/stream.js";
 import { isOwn, suggest } from "/dashboard/explain.js";
 import { subject, kind, effect } from "/dashboard/overrides.js";
@@ -60,12 +60,16 @@ function showError(err) {
 }
 
 function describe(o) {
-	const end = o.until ? "until " + moment(o.until) : "with no expiry";
+	const end = o.until ? "until " + momentUTC(o.until) : "with no expiry";
 	return `${effect(o)}, ${end}${o.by ? ", set by " + visible(o.by) : ""}`;
 }
 
-// replaces warns of the block or override that a new one ends.
-const replaces = (o, key) => (isOwn(o, key) ? ` This replaces: ${describe(o)}. That is not restored later.` : "");
+// replaces says what becomes of the block or override that a key has.
+function replaces(o, key) {
+	if (!isOwn(o, key)) return "";
+	if (o.until) return ` This replaces: ${describe(o)}.`;
+	return ` It has: ${describe(o)}. That applies again after a change with an end, and is replaced by one without.`;
+}
 
 // covers says that a change of a key such as 203.0.113.0/24 is for a whole network.
 function covers(key) {
@@ -81,15 +85,16 @@ function doubled(text) {
 
 // report shows what a change did, with the node's warnings. It names the key that the node changed, which may be a
 // normalized address.
-function report(task, { key, override, before, after, warnings = [], suggestions }) {
+function report(task, { key, override, before, after, remains, warnings = [], suggestions }) {
 	const changed = key ?? override?.key;
 	const what = changed === undefined || !task.limit ? task.what : `${keyText(changed)} in ${task.limit}`;
 	const quotas = after ? ` Before: ${before}. Now: ${after}.` : "";
+	const kept = remains ? ` It still has: ${describe(remains)}.` : "";
 	const similar = el("ul", "suggestions");
 	suggest(similar, suggestions);
 	toggle(task.status, "warned", warnings.length);
 	task.status.replaceChildren(
-		el("p", "", `${task.done} ${what}.${quotas}`),
+		el("p", "", `${task.done} ${what}.${quotas}${kept}`),
 		...warnings.map((text) => el("p", "warning", "Warning: " + visible(text))),
 		similar,
 	);
@@ -159,19 +164,23 @@ export class ChangeForm {
 	}
 
 	unblock(e, back) {
-		this.remove({ override: e.block }, back);
+		const wording = { verb: "Unblock", done: "Removed the block of", what: `${keyText(e.key)} in ${e.limit}` };
+		this.remove({ override: e.block }, back, wording);
 	}
 
-	remove({ override: o }, back) {
+	// remove names the entry by the time at which it was set, so that it never removes a later one.
+	remove({ override: o }, back, wording = {}) {
 		const prefix = Array.isArray(o.prefix) ? { first: o.prefix } : { prefix: o.prefix };
 		const which = o.key === undefined ? prefix : { key: o.key };
+		const entry = query({ limit: o.limit, block: Boolean(o.block), at: o.at ?? "", ...which });
 		this.open(back, {
 			verb: "Remove",
 			done: "Removed",
 			removesButton: true,
 			what: `the ${kind(o)} of ${subject(o)} in ${o.limit}`,
 			about: `It says: ${describe(o)}.`,
-			run: () => send("DELETE", "/v1/overrides?" + query({ limit: o.limit, block: Boolean(o.block), ...which })),
+			run: () => send("DELETE", "/v1/overrides?" + entry),
+			...wording,
 		});
 	}
 

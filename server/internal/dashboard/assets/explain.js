@@ -1,5 +1,6 @@
 // The dialog that explains a key. The node writes the sentences, so the command line shows the same ones.
-import { el, put, toggle, focusIsLost, keyText, moment, partsOf, visible, options, rows } from "/dashboard/format.js";
+import { el, put, toggle, focusIsLost, momentUTC, visible, options, rows } from "/dashboard/format.js";
+import { keyText, readKey, partsOf } from "/dashboard/format.js";
 import { get, query, reason } from "/dashboard/stream.js";
 import { addressOf } from "/dashboard/address.js";
 
@@ -14,8 +15,10 @@ export function keyLink(key, limit) {
 	return a;
 }
 
+const identityOf = (key) => JSON.stringify(partsOf(key));
+
 // isOwn reports whether a block or an override was set for exactly this key, and not for a prefix or a wider network.
-export const isOwn = (o, key) => o?.key !== undefined && String(partsOf(o.key)) === String(partsOf(key));
+export const isOwn = (o, key) => o?.key !== undefined && identityOf(o.key) === identityOf(key);
 
 // suggest fills a list with links to the keys that the node suggests.
 export function suggest(list, suggestions = []) {
@@ -50,7 +53,8 @@ export function gauges(box, k) {
 		track.firstChild.style.width = Math.min(100, (100 * used) / Math.max(1, limit)) + "%";
 		toggle(track, "denied", used >= limit);
 		const usage = `${used.toLocaleString("en")} of ${limit.toLocaleString("en")} used`;
-		put(label, [usage, rates.length > 1 && rate, reset && "resets " + moment(reset)].filter(Boolean).join(" · "));
+		const resets = reset && "resets " + momentUTC(reset);
+		put(label, [usage, rates.length > 1 && rate, resets].filter(Boolean).join(" · "));
 	});
 }
 
@@ -66,6 +70,22 @@ function tell(note, spoken = note) {
 	put($("explain-summary"), spoken);
 }
 
+// meantKey reads what the user has typed. If the text may also be one key as it stands, such as "a / b", it returns
+// the first reading that the cluster knows.
+async function meantKey(text) {
+	const all = [readKey(text.trim()), [text.trim()], [text]];
+	const readings = [...new Map(all.map((key) => [identityOf(key), key])).values()];
+	for (const key of readings.length > 1 ? readings : []) {
+		const answer = await get("/v1/explain?" + query({ key })).catch(() => null);
+		if (!answer) break; // The dialog will say why.
+		if (answer.explanations.length) return key;
+	}
+	return readings[0];
+}
+
+// idleCards is the number of limits that get a card for a key that is not in use. Each costs a query of all members.
+const idleCards = 4;
+
 export class Explanation {
 	// go is called with the parts of the view that the user changes. form is the ChangeForm.
 	constructor(go, form) {
@@ -74,11 +94,12 @@ export class Explanation {
 		this.limit = "";
 		this.from = "";
 		this.names = [];
+		this.likely = [];
 		this.pending = null;
-		$("key-search").addEventListener("submit", (e) => {
+		$("key-search").addEventListener("submit", async (e) => {
 			e.preventDefault();
-			const text = $("key-query").value.trim();
-			if (text) go({ key: text.split(" / "), in: "", from: "" });
+			const text = $("key-query").value;
+			if (text.trim()) go({ key: await meantKey(text), in: "", from: "" });
 		});
 		document.body.addEventListener("click", (e) => {
 			const link = e.target.closest("a.name");
@@ -102,9 +123,11 @@ export class Explanation {
 		}, 3000);
 	}
 
-	// offer sets the limits that the user can choose from.
-	offer(names) {
+	// offer sets the limits that the user can choose from. likely begins with those under which the user may want to
+	// change a key that is not in use.
+	offer(names, likely = this.likely) {
 		this.names = names;
+		this.likely = [...new Set(likely)].slice(0, idleCards);
 		options($("explain-limit"), "All limits", [...names, this.limit]);
 	}
 
@@ -139,32 +162,45 @@ export class Explanation {
 			tell(visible(answer.text.join(" ")), summary(answer));
 			suggest($("suggestions"), answer.suggestions);
 		} catch (err) {
-			if (!pending.signal.aborted) tell("The key cannot be explained. " + reason(err));
+			if (!pending.signal.aborted) this.withdraw("The key cannot be explained. " + reason(err));
 		}
 		if (this.pending === pending) this.pending = null;
 	}
 
+	// withdraw replaces the cards with a note, because their verdicts and times hold only for a moment.
+	withdraw(note) {
+		if (!$("explain").open) return;
+		this.draw([]);
+		suggest($("suggestions"));
+		tell(note);
+	}
+
 	// explain queries the node. The node leaves out a limit under which the key has refilled, so explain adds the limit
-	// under which the key was clicked. Otherwise a busy key within its limit would have no card, and so no buttons.
+	// under which the key was clicked, or else some likely ones. Otherwise the key would have no card, and no buttons.
 	async explain(signal) {
 		const { key, limit, from } = this;
 		const answer = await get("/v1/explain?" + query({ key, limit }), signal);
-		const isClicked = (e) => e.limit === from && isOwn(e, key);
-		if (limit || !this.names.includes(from) || answer.explanations.some(isClicked)) return answer;
-		const clicked = await get("/v1/explain?" + query({ key, limit: from }), signal);
-		if (!answer.explanations.length) return clicked;
-		return { ...answer, explanations: [...answer.explanations, ...clicked.explanations.filter(isClicked)] };
+		if (limit) return answer;
+		let wanted = answer.explanations.length ? [] : this.likely;
+		if (this.names.includes(from)) wanted = [from];
+		const hasCard = (name) => answer.explanations.some((e) => e.limit === name && isOwn(e, key));
+		const under = async (name) => (await get("/v1/explain?" + query({ key, limit: name }), signal)).explanations;
+		const more = await Promise.all(wanted.filter((name) => !hasCard(name)).map(under));
+		return { ...answer, explanations: [...answer.explanations, ...more.flat().filter((e) => isOwn(e, key))] };
 	}
 
-	// draw leaves each card in its place, so that no button moves away from the pointer. New cards come last.
+	// draw puts the cards that deny first, unless that would move a button away from the pointer. Otherwise each card
+	// keeps its place, and new cards come last.
 	draw(list) {
 		const identity = (e) => JSON.stringify([e.limit, e.key]);
 		const places = new Map([...$("explanations").children].map((card, i) => [card.dataset.key, i]));
 		const place = (e) => places.get(identity(e)) ?? places.size;
+		const isPointedAt = $("explanations").querySelector("button:hover") !== null;
+		const passes = (e) => Number(isPointedAt || !["blocked", "denied"].includes(e.verdict));
 		const hadFocus = !focusIsLost();
 		rows(
 			$("explanations"),
-			list.toSorted((a, b) => place(a) - place(b)),
+			list.toSorted((a, b) => passes(a) - passes(b) || place(a) - place(b)),
 			identity,
 			(e) => this.card(e),
 			(card, e) => {
@@ -182,6 +218,7 @@ export class Explanation {
 					() => el("li"),
 					(li, i) => put(li, visible(e.text[i])),
 				);
+				card.querySelector(".reset").hidden = e.algorithm === "concurrency";
 				card.querySelector(".remove").hidden = !isOwn(e.override, e.key);
 				card.querySelector(".unblock").hidden = !isOwn(e.block, e.key);
 			},

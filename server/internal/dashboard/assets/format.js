@@ -80,15 +80,36 @@ export function moment(when) {
 	return date.toDateString() === new Date().toDateString() ? time(date) : calendar.format(date);
 }
 
+// momentUTC formats a time as the node does in its sentences, for use beside them.
+export function momentUTC(when) {
+	const [date, clockTime] = new Date(when).toISOString().split(/[T.]/);
+	return `${new Date().toISOString().startsWith(date) ? "" : date + " "}${clockTime} UTC`;
+}
+
 // visible writes out control characters. They could hide or reorder text, so that one key looks like another.
 export function visible(text) {
-	return text.replace(/[\p{Cc}\p{Cf}]/gu, (c) => `\\u{${c.codePointAt(0).toString(16)}}`);
+	return text.replace(/[\p{Cc}\p{Cf}]/gu, escaped);
 }
+
+const escaped = (c) => `\\u{${c.codePointAt(0).toString(16)}}`;
 
 // partsOf returns the parts of a key of the API, which is a string or an array.
 export const partsOf = (key) => [key].flat();
 
-export const keyText = (key) => visible(partsOf(key).join(" / "));
+// partText quotes a part whose ends or spaces would be unclear, or that would look like several parts.
+function partText(part) {
+	if (!/^$|^[ "]| $| {2}| \/( |$)|[^\S ]/.test(part)) return visible(part);
+	return `"${visible(part.replace(/["\\]/g, "\\$&")).replace(/[^\S ]/g, escaped)}"`;
+}
+
+export const keyText = (key) => partsOf(key).map(partText).join(" / ");
+
+// readKey is the reverse of keyText.
+export function readKey(text) {
+	const unescape = (_, code, c) => c ?? String.fromCodePoint(parseInt(code, 16));
+	const parts = (text + " / ").matchAll(/(?:"((?:[^"\\]|\\.)*)"|(.*?)) \/ /gsy);
+	return [...parts].map(([, quoted, plain]) => plain ?? quoted.replace(/\\(?:u\{([\da-f]{1,5})\}|(.))/gs, unescape));
+}
 
 // quota describes a plan, or the quota of an override.
 export function quota({ rate, rates, burst, max, guaranteed }) {

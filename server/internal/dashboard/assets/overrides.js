@@ -76,7 +76,7 @@ export class Overrides {
 		// A button that is really disabled would lose the focus.
 		$("overrides-previous").setAttribute("aria-disabled", isFirst);
 		$("overrides-next").setAttribute("aria-disabled", !page.next);
-		const identity = (o) => JSON.stringify([o.limit, o.key, o.prefix, o.block]);
+		const identity = (o) => JSON.stringify([o.limit, o.key, o.prefix, o.block, Boolean(o.until)]);
 		rows($("overrides"), page.overrides, identity, (o) => this.row(o), update);
 	}
 

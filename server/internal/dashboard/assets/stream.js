@@ -1,4 +1,5 @@
 // Requests to the node. The stream is read with fetch, because EventSource cannot send a token.
+import { visible } from "/dashboard/format.js";
 
 const tokenKey = "jatah-token";
 
@@ -35,6 +36,9 @@ export class ApiError extends Error {
 }
 
 async function call(path, request) {
+	// fetch rejects such a header with the same error as a node that is down.
+	const stray = token.match(/[^ -~]/u);
+	if (stray) throw new ApiError(401, `It contains ${visible(stray[0])}, which no token has. Copy it again.`);
 	const headers = token ? { Authorization: "Bearer " + token } : {};
 	if (request.body) headers["Content-Type"] = "application/json";
 	const r = await fetch(path, { ...request, headers, cache: "no-store", credentials: "same-origin" });
@@ -43,8 +47,10 @@ async function call(path, request) {
 	throw new ApiError(r.status, problem.detail || r.status + " " + r.statusText, problem.field);
 }
 
+// get gives up after 15 seconds, or the requests to a hung node would take all of the browser's connections.
 export async function get(path, signal) {
-	return (await call(path, { signal })).json();
+	const signals = [AbortSignal.timeout(15000), signal].filter(Boolean);
+	return (await call(path, { signal: AbortSignal.any(signals) })).json();
 }
 
 // send makes a change, and returns the node's response. It gives up after 30 seconds, because the form waits for it.
@@ -86,7 +92,10 @@ async function follow(path, signal, on) {
 	}
 }
 
-// Stream is opened again when it breaks, with backoff.
+// maxSilence is somewhat longer than the time between two heartbeats, in milliseconds.
+const maxSilence = 7000;
+
+// Stream is opened again when it breaks or falls silent, with backoff.
 export class Stream {
 	// state is called with "wait", "live", "lost" or "token", and why.
 	constructor(on, state) {
@@ -112,9 +121,14 @@ export class Stream {
 		this.state("wait", "");
 		while (!signal.aborted) {
 			let why = "the connection ended";
+			const silence = new AbortController();
+			const watch = () => setTimeout(() => silence.abort(), maxSilence);
+			let watchdog = watch();
 			try {
-				await follow(path, signal, (name, data) => {
+				await follow(path, AbortSignal.any([signal, silence.signal]), (name, data) => {
 					if (signal.aborted) return;
+					clearTimeout(watchdog);
+					watchdog = watch();
 					pause = 500;
 					this.on(name, data);
 				});
@@ -126,6 +140,8 @@ export class Stream {
 				}
 				if (err instanceof ApiError) why = err.message;
 				else why = "the node does not respond";
+			} finally {
+				clearTimeout(watchdog);
 			}
 			if (signal.aborted) return;
 			this.state("lost", why);

@@ -116,6 +116,7 @@ export class Lab {
 		alert.hidden = !problem;
 		alert.textContent = problem?.message ?? "";
 		this.root.classList.toggle("outdated", Boolean(problem));
+		for (const button of this.root.querySelectorAll("[data-copy]")) button.disabled = Boolean(problem);
 		for (const c of this.controls) c.setAttribute("aria-invalid", c.name === problem?.setting);
 	}
 }

@@ -1,0 +1,156 @@
+package browser
+
+import (
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/jatah-io/jatah"
+)
+
+// outage makes a node look killed or hung to the browser, while it is on.
+type outage struct {
+	on    atomic.Bool
+	hangs bool
+}
+
+func (o *outage) guard(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		next.ServeHTTP(faultyWriter{w, r, o}, r)
+	})
+}
+
+type faultyWriter struct {
+	http.ResponseWriter
+	request *http.Request
+	outage  *outage
+}
+
+func (w faultyWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func (w faultyWriter) Write(b []byte) (int, error) {
+	for w.outage.on.Load() && w.request.Context().Err() == nil {
+		if !w.outage.hangs {
+			conn, _, err := http.NewResponseController(w.ResponseWriter).Hijack()
+			if err == nil {
+				conn.Close()
+			}
+			return 0, http.ErrHijacked
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+	return w.ResponseWriter.Write(b)
+}
+
+func TestThePageSaysThatItHasLostItsNode(t *testing.T) {
+	for name, hangs := range map[string]bool{"killed": false, "hung": true} {
+		t.Run(name, func(t *testing.T) {
+			fault := &outage{hangs: hangs}
+			s := serveCluster(t, fault.guard, "n1", "n2", "n3")
+			s.define(jatah.Limit{Name: "api", Rate: jatah.PerDay(5), Mode: jatah.Strict})
+			s.admits("ada", 5)
+			x := open(t, s, 1280, "light")
+			x.run(chromedp.Navigate(s.url + "?key=ada"))
+			x.says("#tiles", "3 of 3all respond")
+			x.says(".explanation .verdict", "passes in")
+
+			fault.on.Store(true)
+			x.until(shown("#lost") + ` && /no contact with its node n1 since \d\d:\d\d:\d\d/
+				.test(document.querySelector("#lost").textContent)`)
+			x.until(`!/3 of 3|all respond|alive|passes in/.test(document.body.innerText)`)
+			x.until(shown("#ready") + " === 0")
+
+			fault.on.Store(false)
+			x.says("#tiles", "3 of 3all respond")
+			x.says(".explanation .verdict", "passes in")
+			x.until(shown("#lost") + " === 0")
+			x.clean("net::ERR")
+		})
+	}
+}
+
+func TestKeysThatDifferInSpacesAreFoundAndToldApart(t *testing.T) {
+	s := serveCluster(t, nil, "n1")
+	s.define(jatah.Limit{Name: "api", Rate: jatah.PerDay(5)})
+	texts := map[string]string{
+		"a / b": `"a / b"`, "x y": "x y", "x  y": `"x  y"`, "x y ": `"x y "`, "x\u00a0y": `"x\u{a0}y"`,
+		jatah.Key("c", "d / e"): `c / "d / e"`,
+	}
+	for key := range texts {
+		s.admits(key, 5)
+	}
+	h := hand{open(t, s, 1280, "light"), true}
+	lookUp := func(typed, text string) {
+		h.fill("#key-query", typed+kb.Enter)
+		h.until(`document.querySelector(".explanation h3")?.innerText.startsWith(` + quoted(text+" in api") + `)`)
+		h.says(".explanation .chip", "denied now")
+		h.press(kb.Escape)
+		h.until(`location.search === ""`)
+	}
+	for _, text := range texts {
+		h.until(`[...document.querySelectorAll("#denials .name")].some(e => e.innerText === ` + quoted(text) + `)`)
+		lookUp(text, text)
+	}
+	lookUp("a / b", `"a / b"`)
+	h.clean()
+}
+
+func TestTheCardsOfAKey(t *testing.T) {
+	s := serveCluster(t, nil, "n1")
+	s.define(jatah.Limit{Name: "api", Rate: jatah.PerDay(5), Algorithm: jatah.FixedWindow, Calendar: "day"},
+		jatah.Limit{Name: "exports", Algorithm: jatah.Concurrency, Max: 2})
+	h := hand{tab: open(t, s, 1280, "light")}
+	h.fill("#key-query", "ada"+kb.Enter)
+	h.until(shown(".explanation .block, .explanation .raise") + " === 4") // although the key is not in use
+	h.until(shown(".explanation .reset") + " === 1")                      // permits cannot be reset
+
+	// The limit that begins to deny comes first.
+	api, _ := s.nodes[0].Lookup("api")
+	api.Take(t.Context(), "ada", 1)
+	h.until(`/resets .*00:00:00 UTC$/.test(document.querySelector(".explanation .gauge").textContent)`)
+	h.says(".explanation:first-child h3", "ada in api")
+	block := jatah.Override{Key: "ada", Block: true}
+	if err := s.nodes[0].SetOverride(t.Context(), "exports", block); err != nil {
+		t.Fatal(err)
+	}
+	h.says(".explanation:first-child h3", "ada in exportsblocked")
+
+	// Somebody sets another block while the form is open.
+	h.activate(".explanation .unblock")
+	h.reads("#change-submit", "Unblock")
+	block.Note = "fraud"
+	if err := s.nodes[0].SetOverride(t.Context(), "exports", block); err != nil {
+		t.Fatal(err)
+	}
+	h.activate("#change-submit")
+	h.says("#change-error", "Nothing was removed")
+	if left := s.nodes[0].Overrides(""); len(left) != 1 {
+		t.Errorf("the overrides are %v, want the new block", left)
+	}
+	h.clean("412")
+}
+
+func TestARaiseLeavesTheContract(t *testing.T) {
+	s := serveCluster(t, nil, "n1")
+	s.define(jatah.Limit{Name: "api", Rate: jatah.PerDay(5)})
+	if err := s.nodes[0].SetOverride(t.Context(), "api", jatah.Override{Key: "ada", Rate: jatah.PerDay(8)}); err != nil {
+		t.Fatal(err)
+	}
+	h := hand{open(t, s, 1280, "light"), true}
+	h.run(chromedp.Navigate(s.url + "?key=ada"))
+	h.activate(".explanation .raise")
+	h.fill("#change-rate", "80/d"+kb.Enter)
+	h.says("#explain-status", "It still has: 8/d, with no expiry")
+	h.until(shown("#overrides tr") + " === 2")
+	h.says(".explanation li", "After it")
+	h.activate(".explanation .remove")
+	h.says("#change-about", "80/d")
+	h.activate("#change-submit")
+	h.until(shown("#overrides tr") + " === 1")
+	s.admits("ada", 8)
+	h.clean()
+}
