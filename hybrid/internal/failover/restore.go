@@ -20,8 +20,8 @@ func (t *Table) Import(r *owner.Request, usage bucket.Imported, b Balance, now c
 	}
 	limit := r.Policy.Rule.Limit()
 	usage.Used -= max(0, limit-pending.policy.Rule.Remaining(pending.state, now))
-	if usage.Used > pending.imported.Used || usage.ResetAt > pending.imported.ResetAt {
-		pending.imported = bucket.Imported{Used: max(0, usage.Used), ResetAt: usage.ResetAt}
+	if c := pending.correct(); usage.Used > c.imported.Used || usage.ResetAt > c.imported.ResetAt {
+		c.imported = bucket.Imported{Used: max(0, usage.Used), ResetAt: usage.ResetAt}
 	}
 	pending.deferredUntil = max(pending.deferredUntil, usage.ResetAt)
 	if usage.Used > limit-b.Remaining(now) {
