@@ -17,48 +17,12 @@ func isRejection(err error) bool {
 	return errors.Is(err, ErrInvalid)
 }
 
-// singleHeaders are the two sets of headers that describe only one limit. A node may send either or both.
-var singleHeaders = [][3]string{
-	{"X-Ratelimit-Limit", "X-Ratelimit-Remaining", "X-Ratelimit-Reset"},
-	{"Ratelimit-Limit", "Ratelimit-Remaining", "Ratelimit-Reset"},
-}
-
-// setHeaders adds the verdict's headers to those of any middleware around it.
-func (v *verdict) setHeaders(head http.Header, r *http.Request) {
-	if v.OK && v.header == nil {
-		return
-	}
-	if wait := v.header.Get("Retry-After"); wait != "" {
-		head.Set("Retry-After", wait)
-	}
-	web.MergeLists(head, v.header.Get("Ratelimit"), v.header.Get("Ratelimit-Policy"))
-	for _, names := range singleHeaders {
-		limit, remaining, reset := v.header.Get(names[0]), v.header.Get(names[1]), v.header.Get(names[2])
-		if limit == "" || !web.Tighter(remaining, reset, !v.OK, head.Get(names[1]), head.Get(names[2])) {
-			continue
-		}
-		for _, name := range names {
-			head.Del(name)
-			if value := v.header.Get(name); value != "" {
-				head.Set(name, value)
-			}
-		}
-	}
-	web.Expose(head, r.Header)
-}
-
-// hidesLimit reports whether a node has decided and has omitted all rate limit headers.
-func (v *verdict) hidesLimit() bool {
-	has := func(name string) bool { return v.header.Get(name) != "" }
-	return v.Source != "" && !has("Ratelimit") && !has("X-Ratelimit-Limit") && !has("Ratelimit-Limit")
-}
-
 // limitMembers returns the members of a 429 that describe the request's cost and limit.
 func (v *verdict) limitMembers() (members string) {
 	if v.Cost > 0 {
 		members = `,"cost":` + string(encode(v.Cost))
 	}
-	if v.hidesLimit() {
+	if v.Source != "" && v.header.hidesLimit() {
 		return members
 	}
 	violated := []string{}

@@ -78,8 +78,11 @@ func readToken(file string) ([]string, error) {
 	return head, nil
 }
 
-// header returns the current value of Authorization.
+// header returns the current value of Authorization, or nil if c is nil.
 func (c *credential) header() []string {
+	if c == nil {
+		return nil
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if now := time.Now(); c.file != "" && now.Sub(c.read) >= tokenReloadInterval {

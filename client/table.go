@@ -1,7 +1,7 @@
 package client
 
 import (
-	"crypto/sha256"
+	"hash/maphash"
 	"time"
 )
 
@@ -18,9 +18,14 @@ type table[V any] struct {
 	entries map[tableKey]tableEntry[V]
 }
 
-type tableKey [sha256.Size]byte
+// A tableKey has 128 bits, under seeds that no visitor knows, so that no two texts share one.
+type tableKey [2]uint64
 
-func tableKeyOf(text []byte) tableKey { return sha256.Sum256(text) }
+var tableSeeds = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
+
+func tableKeyOf(text []byte) tableKey {
+	return tableKey{maphash.Bytes(tableSeeds[0], text), maphash.Bytes(tableSeeds[1], text)}
+}
 
 type tableEntry[V any] struct {
 	value   V

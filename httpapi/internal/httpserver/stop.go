@@ -42,21 +42,24 @@ const (
 // http.Server.Shutdown alone cannot do that. It closes idle connections without a word, and drops requests that it has
 // just read. The caller sees the same as after a crash, so it must not send a take again.
 type stopper struct {
-	stopping atomic.Bool
-	conns    sync.Map // from the net.Conn that net/http knows to its *trackedConn; without those of HTTP/2
+	stopping context.Context // ends when the stop begins
+	stopped  context.Context // ends when its time is up
+	streams  atomic.Int32    // upgraded connections, which net/http has forgotten
+	conns    sync.Map        // from the net.Conn that net/http knows to its *trackedConn; without those of HTTP/2
 }
 
 type trackedConn struct {
 	net.Conn
-	state  atomic.Int32 // a connState
-	posted atomic.Bool  // it has carried a request that HTTP clients do not repeat by themselves
+	stopper *stopper
+	state   atomic.Int32 // a connState
+	posted  atomic.Bool  // it has carried a request that HTTP clients do not repeat by themselves
 }
 
 type trackedConnKey struct{}
 
 // newStopper hooks into a server that does not run yet. It keeps the hooks that the server has.
-func newStopper(srv *http.Server) *stopper {
-	s := new(stopper)
+func newStopper(stopping, stopped context.Context, srv *http.Server) *stopper {
+	s := &stopper{stopping: stopping, stopped: stopped}
 	next, connContext, stateChanged := srv.Handler, srv.ConnContext, srv.ConnState
 	if next == nil {
 		next = http.DefaultServeMux
@@ -69,7 +72,7 @@ func newStopper(srv *http.Server) *stopper {
 		if connContext != nil {
 			ctx = connContext(ctx, nc)
 		}
-		c := &trackedConn{Conn: nc}
+		c := &trackedConn{Conn: nc, stopper: s}
 		s.conns.Store(nc, c)
 		return context.WithValue(ctx, trackedConnKey{}, c)
 	}
@@ -94,7 +97,7 @@ func (s *stopper) admit(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		c.posted.Store(true)
 	}
-	if s.stopping.Load() {
+	if s.stopping.Err() != nil {
 		w.Header().Set("Connection", "close")
 		w.Header().Set(stoppingHeader, "true")
 	}
@@ -123,8 +126,8 @@ func (c *trackedConn) become(to connState, from ...connState) bool {
 	return slices.ContainsFunc(from, func(state connState) bool { return c.state.CompareAndSwap(state, to) })
 }
 
-// retireWaiting retires the connections that wait for a request, and returns when they are closed or ctx has ended.
-// The listener must be closed already, or their callers would come back.
+// retireWaiting retires the connections that wait for a request, and returns when they and the streams are closed, or
+// ctx has ended. The listener must be closed already, or their callers would come back.
 func (s *stopper) retireWaiting(ctx context.Context) {
 	began := time.Now()
 	for {
@@ -139,7 +142,7 @@ func (s *stopper) retireWaiting(ctx context.Context) {
 			}
 			waiting = waiting || c.state.Load() != connServing
 		}
-		if !waiting {
+		if !waiting && s.streams.Load() == 0 {
 			return
 		}
 		select {

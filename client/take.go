@@ -1,0 +1,95 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/tidwall/gjson"
+
+	"github.com/jatah-io/jatah/internal/lib/errtext"
+)
+
+var errHugeTake = errtext.Errorf("%w: the take is larger than 256 KiB; shorten its key or its names", ErrInvalid)
+
+// A take is an item of a batch, from its call to its result. Takes are reused, because their allocations and timers
+// would cost as much as all the rest.
+type take struct {
+	body     []byte
+	headers  bool // the caller needs the headers of a decision, and not only those of an error
+	limit    string
+	key      Key
+	mayRoute bool // the take may go straight to its owner
+
+	ctx      context.Context
+	deadline time.Time // when Config.Timeout ends
+	sendBy   time.Time // when half of the caller's time has passed
+	timer    *time.Timer
+	result   attempt
+	answered chan struct{} // buffered, so that the sender never waits for a caller that has left
+	sent     bool          // a sender has the take; guarded by the batcher's lock while it is queued
+}
+
+// newTake returns a take without a body. Pass it to [Client.take].
+func (c *Client) newTake() *take {
+	t, ok := c.takes.Get().(*take)
+	if !ok {
+		t = &take{answered: make(chan struct{}, 1), timer: time.NewTimer(c.timeout)}
+		t.timer.Stop()
+	}
+	return t
+}
+
+// take sends a take with its retries, within Config.Timeout. It passes the further fields of the decision to other,
+// which may be nil.
+func (c *Client) take(ctx context.Context, t *take, other func(name string, value gjson.Result)) (d Decision) {
+	if len(emptyBatch)+len(t.body) > maxBatchBytes {
+		return Decision{Err: errHugeTake}
+	}
+	t.deadline = time.Now().Add(c.timeout)
+	a := c.tryTake(ctx, t)
+	if a.err != nil { // a context for the deadline is dear, so only retries get one
+		ctx, cancel := context.WithDeadline(ctx, t.deadline)
+		defer cancel()
+		a = c.retryCall(ctx, &call{}, a, func(int) attempt { return c.tryTake(ctx, t) })
+	}
+	if a.err != nil {
+		return Decision{Err: a.err} // a sender may still have t, so it is not used again
+	}
+	asksOwner := false
+	d = a.decision(t.key, func(name string, value gjson.Result) {
+		if name == "asks_owner" {
+			asksOwner = true
+		} else if other != nil {
+			other(name, value)
+		}
+	})
+	if asksOwner {
+		c.routed.add(t.limit, d.Limit)
+	}
+	*t = take{body: t.body[:0], timer: t.timer, answered: t.answered}
+	c.takes.Put(t)
+	return d
+}
+
+// tryTake is [Client.tryNodes] for a take. It goes to the key's owner if that saves a hop, and otherwise to the current
+// address, whatever it has tried last.
+func (c *Client) tryTake(ctx context.Context, t *take) (a attempt) {
+	if lane := c.laneFor(t); lane != nil {
+		if a = lane.submit(ctx, t); a.outcome != unsent {
+			return a
+		}
+	}
+	for range c.addrs {
+		if a = c.batcher.submit(ctx, t); a.err == nil || !isNoOwner(a.err) {
+			break
+		}
+		c.failOver(a.at) // another node may reach the owner
+	}
+	return a
+}
+
+// callerLeft reports whether a call has ended for another reason than time, which says nothing about the node.
+func callerLeft(ctx context.Context) bool {
+	return errors.Is(ctx.Err(), context.Canceled) && !errors.Is(context.Cause(ctx), context.DeadlineExceeded)
+}
