@@ -14,7 +14,7 @@ const CalendarNone = "none"
 
 // Accept validates a new definition, and returns it in the form in which nodes store it. The error is as in Validate.
 func (s Spec) Accept() (Spec, error) {
-	s = s.WithAverageBursts()
+	s = s.Normalized()
 	if err := s.Validate(); err != nil {
 		return Spec{}, err
 	}
@@ -59,6 +59,9 @@ func (s *Spec) MissingCalendar() string {
 	}
 	return ""
 }
+
+// Normalized returns a new definition with the numbers that nodes store for it. It does not validate.
+func (s Spec) Normalized() Spec { return s.withUnlimitedClamped().WithAverageBursts() }
 
 // WithAverageBursts writes the default burst into a new definition of a BurstAverage, and into its plans and
 // overrides. It returns any other definition unchanged.

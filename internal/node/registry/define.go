@@ -13,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
-// maxDefaults bounds the names that Define accepts. Nothing removes them, and each takes about 17 KB.
+// maxDefaults bounds the names that a program has defined at one time. Each takes about 17 KB.
 const maxDefaults = 1000
 
 // maxAdoptionWait bounds the waits of all calls of Define together, because an outvoted instance waits in vain.
@@ -34,12 +34,32 @@ func (r *Registry) Redefine(l spec.Spec) (*hybrid.Limiter, error) {
 	})
 }
 
+// Undefine removes the default definition of a name, unless another limit of the program needs it as its parent.
+func (r *Registry) Undefine(name string) error {
+	return r.change(func() error {
+		if r.sources.Get(sources.Default, name) == nil {
+			return nodeerr.Explain(nodeerr.ErrUnknownLimit, "this program has not called Define for %.100q", name)
+		}
+		if r.sources.Get(r.ownSource(), name) == nil { // otherwise the children keep the parent from the node's file
+			for child, l := range r.programLimits() {
+				if l.Parent == name {
+					return spec.Errorf(name, "it is the parent of %q; remove that limit first", child)
+				}
+			}
+		}
+		r.sources.Put(sources.Default, name, nil)
+		r.apply(name)
+		signal(r.ownChanged)
+		return nil
+	})
+}
+
 // define calls checkChange under r.mu if the name has another default already.
 func (r *Registry) define(l spec.Spec, checkChange func(old, next *spec.Spec) error) (*hybrid.Limiter, error) {
 	if r.core.Leaving.Load() {
 		return nil, hybrid.ErrClosed
 	}
-	l = l.WithAverageBursts()
+	l = l.Normalized()
 	// A program may repeat the call with each request, so that must not wait for mu, whose holder may be writing
 	// to the disk.
 	if _, ok := r.Find(l.Name); !ok || !r.sources.Has(sources.Default, l.WithDefaults()) {
@@ -96,7 +116,8 @@ func (r *Registry) putDefault(l spec.Spec, checkChange func(old, next *spec.Spec
 		}
 	case r.sources.Len(sources.Default) >= maxDefaults:
 		return nodeerr.Explain(nodeerr.ErrFull, "Define accepts %d names, and %q is one more; "+
-			"define one limit for all users, and give each a key, and its own rate with Limiter.With", maxDefaults, l.Name)
+			"define one limit for all users, and give each a key, and its own rate with Limiter.With; "+
+			"remove unused limits with Undefine", maxDefaults, l.Name)
 	}
 	if err := spec.Check(&l, old, r.findParentOfDefault); err != nil {
 		return err
