@@ -60,8 +60,6 @@ func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) *problem {
 		resp.status = http.StatusOK
 		unclosed := s.out[:len(s.out)-1] // without the brace that ends the decision
 		s.out = appendPermit(unclosed, permit.ID(), cmp.Or(b.ttl, limit.TTL))
-	} else {
-		h.logDenial(limit, b.key, &d)
 	}
 	s.out = append(s.out, '\n')
 	h.cfg.decisionHeaders(&s.heads, limit, &d, len(s.out), time.Now)

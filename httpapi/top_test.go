@@ -1,16 +1,15 @@
 package httpapi
 
 import (
-	"bytes"
 	"fmt"
 	"log/slog"
-	"strings"
 	"testing"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/testhttp"
+	"github.com/jatah-io/jatah/test/kit/testlog"
 )
 
 func (a *api) top(query string) (b bodies.Top) {
@@ -57,18 +56,19 @@ func TestTopOfOddKeys(t *testing.T) {
 	a.want(200, "GET /v1/top?limit=api", "", `"key":"\ufffd\u0000"`)
 }
 
-// With the option set, every call logs its denials, in one line for each limit.
+// With the option set, every call logs its denials.
 func TestDenialsAreLogged(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		for _, call := range []struct{ path, body, limit, key string }{
-			{"/v1/take", `{"limit":"api","key":["a","b"],"cost":11}`, "api", `"[a, b]"`},
+			{"/v1/take", `{"limit":"api","key":["a","b"],"cost":11}`, "api", "[a b]"},
+			{"/v1/take", `{"limit":"2/min","key":"x","cost":11}`, "2/min", "x"},
 			{"/v1/take-all", `{"takes":[{"limit":"api","key":"x","cost":11},{"limit":"other","key":"y"}]}`, "api", "x"},
 			{"/v1/batch", `{"takes":[{"limit":"other","key":"y"},{"limit":"api","key":"x","cost":11}]}`, "api", "x"},
 			{"/v1/acquire", `{"limit":"jobs","key":"x"}`, "jobs", "x"},
 		} {
 			t.Run(fmt.Sprint(call.path, on), func(t *testing.T) {
-				var out bytes.Buffer
-				a := newAPI(t, Config{LogDenials: on, Logger: slog.New(slog.NewTextHandler(&out, nil))},
+				var log testlog.Log
+				a := newAPI(t, Config{LogDenials: on, Logger: log.Logger()},
 					perMinute("api", 1, 10), perMinute("other", 1, 10),
 					jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1})
 				a.acquire(`{"limit":"jobs","key":"x"}`)
@@ -76,15 +76,15 @@ func TestDenialsAreLogged(t *testing.T) {
 					a.call("POST", call.path, call.body)
 				}
 				a.take(`{"limit":"other","key":"z"}`)
-				want := 0
+				expect.Is(t, "Close", a.node.Close(), nil)
+				got, want := map[string]int64{}, map[string]int64{}
+				for _, r := range log.Find(slog.LevelInfo, "requests") { // a minute may have ended between two calls
+					got[fmt.Sprintln(r.Attrs["limit"], r.Attrs["key"])] += r.Attrs["requests"].(int64)
+				}
 				if on {
-					want = 1
+					want[fmt.Sprintln(call.limit, call.key)] = 3
 				}
-				log := out.String()
-				line := "msg=denied library=jatah limit=" + call.limit + " key=" + call.key + " retry_after="
-				if strings.Count(log, "msg=denied") != want || strings.Count(log, line) != want {
-					t.Errorf("log = %q, want %d denials with %q", log, want, line)
-				}
+				expect.Equal(t, "logged denials", got, want)
 			})
 		}
 	}

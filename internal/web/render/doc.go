@@ -1,4 +1,4 @@
-// Package render turns decisions into rate limit headers and log lines, for the middleware and the HTTP API alike.
+// Package render turns decisions into rate limit headers, for the middleware and the HTTP API alike.
 //
 // The headers are Retry-After, RateLimit and RateLimit-Policy (draft-ietf-httpapi-ratelimit-headers-10), and
 // X-RateLimit-Limit, -Remaining and -Reset with or without the X. Waits are rounded up, so that a client never retries

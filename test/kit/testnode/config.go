@@ -23,6 +23,8 @@ type Config struct {
 	ClientHeader   string
 	IPv6Prefix     int
 	Logger         *slog.Logger
+	LogDenials     bool
+	LogUsage       bool
 	StateDir       string
 	Expect         int
 	MaxMemory      int64
