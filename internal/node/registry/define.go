@@ -30,7 +30,8 @@ func (r *Registry) Define(l spec.Spec) (*hybrid.Limiter, error) {
 // Redefine is like [Registry.Define], but replaces an earlier default unless that breaks another limit of the program.
 func (r *Registry) Redefine(l spec.Spec) (*hybrid.Limiter, error) {
 	return r.define(l, func(_, next *spec.Spec) error {
-		return checkChains(next, slices.Collect(maps.Values(r.programLimits())), r.findParentOfDefault)
+		return cmp.Or(checkChains(next, slices.Collect(maps.Values(r.programLimits())), r.findParentOfDefault),
+			r.checkPlansKept(sources.Default, next.Name, next))
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"strings"
 	"unicode"
@@ -17,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/internal/node/inspector/display"
+	"github.com/jatah-io/jatah/internal/node/inspector/overrides"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/server/internal/config"
 	"github.com/jatah-io/jatah/server/internal/daemon"
@@ -89,6 +91,8 @@ func (f *doctorFlags) examine(ctx context.Context) (*diagnosis, error) {
 	err := d.query(ctx, &f.node)
 	var running runningError
 	switch {
+	case err == nil && cfg != nil && d.Node != "":
+		return d, d.predictReload(ctx, &f.node, cfg)
 	case err == nil:
 	case f.config == "" || f.node.given:
 		return nil, err
@@ -161,6 +165,32 @@ func (d *diagnosis) readConfig(path string, envoy daemon.NewEnvoy) (*config.Conf
 	}
 	d.add(doctor.Config(sources, &cfg)...)
 	return &cfg, nil
+}
+
+// predictReload adds the plans that the running cluster's overrides use, and that the limits of a file lack.
+func (d *diagnosis) predictReload(ctx context.Context, node *api, cfg *config.Config) error {
+	all, err := node.overrides(ctx, url.Values{})
+	if err != nil {
+		return err
+	}
+	use, counted := map[string]overrides.PlanUse{}, map[[3]string]bool{}
+	for _, o := range all {
+		if id := [3]string{o.Limit, keysOf(&o), o.Plan}; o.Plan != "" && !counted[id] {
+			counted[id] = true
+			if use[o.Limit] == nil {
+				use[o.Limit] = overrides.PlanUse{}
+			}
+			use[o.Limit][o.Plan]++
+		}
+	}
+	for _, l := range cfg.Limits {
+		if missing := use[l.Name].MissingFrom(&l); len(missing) > 0 {
+			d.add(doctor.Problemf("overrides", "In the file, "+overrides.KeepPlansAdvice+".",
+				"The limit %s in %s lacks %v, which overrides use. A reload does not remove such a plan, and after a "+
+					"restart those overrides have no effect.", l.Name, d.Config, missing))
+		}
+	}
+	return nil
 }
 
 // query adds the findings of the cluster.

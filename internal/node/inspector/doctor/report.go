@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -19,6 +20,7 @@ import (
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/node/inspector/display"
 	"github.com/jatah-io/jatah/internal/node/inspector/members"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // healthReport is a node's report about itself. It travels as JSON, because it is rare and may get new fields.
@@ -101,11 +103,12 @@ func (ch *Checker) buildReport(ctx context.Context) healthReport {
 	for o := range ch.overrides.LiveOverrides("") {
 		// An instance lacks the limits of other services. The servers have them all, and report a missing one.
 		ofAnotherService := ch.core.Stateless && c.Limits[o.Limit] == ""
-		if !ofAnotherService && ch.overrides.CheckEffect(o) != nil {
+		err := ch.overrides.CheckEffect(o)
+		if !ofAnotherService && err != nil && !errors.Is(err, spec.ErrUnknownPlan) { // see missingPlans
 			c.UnusedOverrides++
 		}
 	}
-	c.Findings = slices.Concat(ch.unknownNames(), ch.suspensions(), ch.runChecks())
+	c.Findings = slices.Concat(ch.unknownNames(), ch.missingPlans(), ch.suspensions(), ch.runChecks())
 	if ch.core.Cluster == nil {
 		return c
 	}
@@ -138,6 +141,19 @@ func (ch *Checker) unknownNames() (all []inspect.Finding) {
 			Problem: fmt.Sprintf("A rule on %s used an unknown name at %s: %v.",
 				ch.core.Name, m.At.UTC().Format(time.RFC3339), m),
 			Advice: "Correct the name, or define it. This finding clears ten minutes after the last such request."})
+	}
+	return all
+}
+
+// missingPlans reports the plans that overrides name, and that their limit lacks.
+func (ch *Checker) missingPlans() (all []inspect.Finding) {
+	for _, l := range ch.core.Engine.Specs() {
+		if missing := ch.overrides.PlanUse(l.Name).MissingFrom(&l); len(missing) > 0 && len(all) < maxFindings {
+			all = append(all, inspect.Finding{Check: "overrides",
+				Problem: fmt.Sprintf("On %s, the limit %s lacks %v, so the overrides that name it have no effect.",
+					ch.core.Name, l.Name, missing),
+				Advice: "Add the plan again, or give those keys another one. `jatah override list` shows them."})
+		}
 	}
 	return all
 }

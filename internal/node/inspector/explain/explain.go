@@ -13,6 +13,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +21,7 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/cidr"
 	"github.com/jatah-io/jatah/internal/lib/keys"
 	"github.com/jatah-io/jatah/internal/lib/keyscan"
 	"github.com/jatah-io/jatah/internal/node/core"
@@ -152,6 +154,7 @@ type search struct {
 
 	found      map[keyscan.Name]*probe
 	groups     []overrides.Override // for keys whose first parts have the key among them
+	unfit      []overrides.Override // of the key or its groups, which do not fit their limit
 	history    denialHistory
 	missing    []string
 	more       bool
@@ -233,11 +236,14 @@ func (s *search) addOverrides() {
 	for stored := range s.explainer.overrides.LiveOverrides(s.query.Limit) {
 		firstParts, _ := keys.SplitPrefix(stored.Prefix)
 		isGroup := slices.ContainsFunc(firstParts, matches)
-		if !isGroup && !matches(stored.Key) {
+		if !isGroup && !matches(stored.Key) && !s.isInScope(&stored.Override) {
 			continue
 		}
 		switch o := s.explainer.overrides.DescribeOverride(stored); {
-		case o.Unused != "":
+		case s.explainer.overrides.CheckEffect(stored) != nil:
+			s.unfit = append(s.unfit, o)
+		case o.Unused != "": // it is displaced, and the timed override describes it
+		case !isGroup && !matches(stored.Key): // addOwnKey finds it
 		case isGroup:
 			s.groups = append(s.groups, o)
 		default:
@@ -251,6 +257,14 @@ func (s *search) addOverrides() {
 			}
 		}
 	}
+}
+
+// isInScope reports whether the key begins with the prefix of an override, or is in its network.
+func (s *search) isInScope(o *spec.Override) bool {
+	if network, ok := cidr.Network(o.Key); ok {
+		return cidr.Covers(network, s.query.Key)
+	}
+	return o.Prefix != "" && strings.HasPrefix(s.query.Key, o.Prefix)
 }
 
 // addOwnKey adds the key itself under each limit that may have something to say of it.

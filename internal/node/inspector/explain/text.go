@@ -265,6 +265,10 @@ func (s *search) sentences(shown []inspect.Explanation, now time.Time) []string 
 		t.addf("Rules and the middleware count this address as %s, so that key is included.",
 			strings.Join(inspect.SplitKey(s.names[1]), " "))
 	}
+	for _, o := range s.unfit[:min(len(s.unfit), maxSuggestions)] {
+		t.addf("Under %s, an override for %s has no effect: %s. %s", o.Limit, targetText(&o.Override), o.Unused,
+			overrideText(&o, now))
+	}
 	s.describeGroups(&t, shown, now)
 	if s.more {
 		t.addf("More keys match than are shown. Name a limit, or all parts of the key.")
@@ -333,7 +337,7 @@ func (s *search) describeOtherLimits(t *text) {
 			unanswered[k.Limit] = true
 		}
 	}
-	for _, o := range s.groups {
+	for _, o := range slices.Concat(s.groups, s.unfit) {
 		explained[o.Limit] = true
 	}
 	var unseen, unknown []string
