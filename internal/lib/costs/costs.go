@@ -2,6 +2,7 @@
 package costs
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -10,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/jatah-io/jatah/internal/lib/normalize"
+	"github.com/jatah-io/jatah/internal/lib/pathtree"
 )
 
 // MaxRoute is the longest route in Limit.Costs, in bytes.
@@ -23,6 +25,7 @@ type Table struct {
 	sorted  []int64          // the distinct costs, lowest first
 	literal index
 	folded  index // of the routes in lower case; exact routes have no trailing slash
+	folds   bool  // folded differs from literal
 
 	unmatchable []string    // in order; see CheckPaths
 	reported    atomic.Bool // by CheckPathsOnce
@@ -31,9 +34,9 @@ type Table struct {
 // index has routes in a form that is quick to search.
 type index struct {
 	exact     map[string]int64
-	prefixes  map[string]template // by the pattern without its star
-	lengths   []int               // the distinct lengths of the prefixes, longest first
-	templates []template          // the routes with a parameter
+	prefixes  map[string]template       // by the pattern without its star
+	lengths   []int                     // the distinct lengths of the prefixes, longest first
+	templates *pathtree.Tree[*template] // the routes with a parameter, or nil
 }
 
 // empty is the table of all limits without costs.
@@ -62,8 +65,8 @@ func New(costs map[string]int64) *Table {
 	t.literal = indexOf(patterns)
 	t.sorted = slices.Compact(slices.Sorted(maps.Values(costs)))
 	t.maxCost = max(slices.Max(t.sorted), t.Of("")) // "" stands for the routes that are not listed
-	t.folded = t.literal
-	if !maps.Equal(folded, patterns) {
+	t.folded, t.folds = t.literal, !maps.Equal(folded, patterns)
+	if t.folds {
 		t.folded = indexOf(folded)
 	}
 	return t
@@ -72,16 +75,16 @@ func New(costs map[string]int64) *Table {
 func indexOf(patterns map[string]int64) index {
 	x := index{exact: map[string]int64{}, prefixes: map[string]template{}}
 	for written, cost := range patterns {
-		pattern := strings.ReplaceAll(written, constrainedParameter, parameter)
-		t := template{pattern: pattern, cost: cost, constrained: pattern != written}
-		switch prefix, isPrefix := strings.CutSuffix(pattern, "*"); {
-		case strings.HasPrefix(pattern, "/") && strings.Contains(pattern, parameter):
-			x.templates = append(x.templates, t)
+		t := newTemplate(written, cost)
+		switch prefix, isPrefix := strings.CutSuffix(t.pattern, "*"); {
+		case strings.HasPrefix(t.pattern, "/") && strings.Contains(t.pattern, parameter):
+			x.templates = cmp.Or(x.templates, new(pathtree.Tree[*template]))
+			x.templates.Add(t.wholeElements(), &t)
 		case isPrefix:
 			x.prefixes[prefix] = t
 			x.lengths = append(x.lengths, len(prefix))
 		default:
-			x.exact[pattern] = cost
+			x.exact[t.pattern] = cost
 		}
 	}
 	slices.Sort(x.lengths)
@@ -108,7 +111,11 @@ func (x *index) byName(route string) (cost int64, found bool) {
 	if c, ok := x.exact[route]; ok {
 		return c, true
 	}
-	return x.byTemplate(route)
+	matching := x.matching(make([]template, 0, 4), route)
+	if len(matching) == 0 {
+		return 0, false
+	}
+	return x.mostSpecific(matching, route, 0), true
 }
 
 // Map returns the costs as they were given. The caller must not change them.
@@ -161,33 +168,36 @@ func (t *Table) Of(route string) int64 {
 
 // of returns the cost of the most specific entry for a path.
 func (x *index) of(path string) int64 {
-	if c, ok := x.byName(path); ok {
+	if c, ok := x.exact[path]; ok {
 		return c
 	}
-	if prefix, ok := x.longestPrefix(path); ok {
-		return prefix.cost
-	}
-	return 1
+	return x.mostSpecific(x.matching(make([]template, 0, 4), path), path, 1)
 }
 
 // Highest is Of for a path that a client has supplied. Unless the path itself is listed, it costs at least as much as
 // the routes that differ from it in case, in a trailing slash or in a suffix.
 //
-// Each route with a parameter scans the path once for each suffix. To bound that work, a table with such routes gives
+// A route with a parameter may scan the path once for each suffix. To bound that work, a table with such routes gives
 // an overlong path the highest cost, as OfPath does.
 func (t *Table) Highest(path string) int64 {
-	if len(path) > maxPath && len(t.literal.templates) > 0 {
+	if len(path) > maxPath && t.literal.templates != nil {
 		return t.maxCost
 	}
-	highest := t.literal.of(path)
-	if _, listed := t.literal.exact[path]; listed || len(t.costs) == 0 {
-		return highest
+	if len(t.costs) == 0 {
+		return 1
 	}
+	if cost, listed := t.literal.exact[path]; listed {
+		return cost
+	}
+	matching := t.literal.matching(make([]template, 0, 4), path)
+	highest := t.literal.mostSpecific(matching, path, 1)
 	consider := func(cost int64, _ bool) { highest = max(highest, cost) }
 	folded := normalize.Fold(path)
 	stem := normalize.Stem(folded)
 	whole := strings.TrimSuffix(folded, "/")
-	consider(t.folded.byName(whole))
+	if whole != path || t.folds { // otherwise that lookup has been made
+		consider(t.folded.byName(whole))
+	}
 	// A route may have a suffix of its own, so cut the path before each suffix.
 	lastCut := min(len(whole)-1, len(stem)+t.longest)
 	for end := len(stem); end <= lastCut; end++ {
@@ -195,16 +205,11 @@ func (t *Table) Highest(path string) int64 {
 			consider(t.folded.byName(whole[:end]))
 		}
 	}
-	if slices.ContainsFunc(t.literal.templates, func(t template) bool { return !t.isPrefix() && t.matches(path) }) {
+	if slices.ContainsFunc(matching, func(t template) bool { return !t.isPrefix() }) {
 		return highest // a router that has this route does not add a slash to find another
 	}
 	for _, route := range [...]string{folded, stem + "/"} {
-		cost, found := t.folded.byTemplate(route)
-		if !found {
-			prefix, _ := t.folded.longestPrefix(route)
-			cost = prefix.cost
-		}
-		highest = max(highest, cost)
+		highest = max(highest, t.folded.mostSpecific(t.folded.matching(matching[:0], route), route, 0))
 	}
 	return highest
 }

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/jatah-io/jatah/internal/lib/pathtree"
 )
 
 // parameter stands for text within one element of a path. A constrained one, such as {id:[0-9]+}, <int:id> or the pair
@@ -79,7 +81,24 @@ type template struct {
 	constrained bool // the router may give some of its paths to a more general route, so it cannot be cheaper
 }
 
+// newTemplate returns the template for a result of patternsOf.
+func newTemplate(written string, cost int64) template {
+	pattern := strings.ReplaceAll(written, constrainedParameter, parameter)
+	return template{pattern: pattern, cost: cost, constrained: pattern != written}
+}
+
 func (t template) isPrefix() bool { return strings.HasSuffix(t.pattern, "*") }
+
+// wholeElements returns how all paths of t begin, as a prefix for a [pathtree.Tree].
+func (t template) wholeElements() string {
+	elements := strings.Split(t.pattern, "/")
+	for i, element := range elements {
+		if strings.Contains(element, parameter) || strings.HasSuffix(element, "*") {
+			elements[i] = pathtree.Any
+		}
+	}
+	return strings.Join(elements, "/")
+}
 
 // matches compares byte for byte, except that a parameter matches any text within its element.
 func (t template) matches(path string) bool {
@@ -109,22 +128,33 @@ func (t template) covers(u template) bool {
 	return t.matches(u.pattern) && !missesLongerPaths
 }
 
-// byTemplate returns the cost of a path that matches a route with a parameter. found is false for any other path.
+// matching appends the routes with a parameter that match a path.
+func (x *index) matching(all []template, path string) []template {
+	if x.templates == nil {
+		return all
+	}
+	for _, t := range x.templates.Append(make([]*template, 0, 8), path) {
+		if t.matches(path) {
+			all = append(all, *t)
+		}
+	}
+	return all
+}
+
+// mostSpecific returns the cost of a path, given the result of matching, to which it may append. A path that has
+// neither such a route nor a listed prefix costs unlisted.
 //
 // The most specific route applies, so /api/users/{id} can be cheaper than /api/*. Where neither of two routes is more
 // specific, as with /{language}/export and /static/*, routers disagree, and the higher cost applies.
-func (x *index) byTemplate(path string) (cost int64, found bool) {
-	matching := make([]template, 0, 4)
-	for _, t := range x.templates {
-		if t.matches(path) {
-			matching = append(matching, t)
-		}
-	}
-	if len(matching) == 0 {
-		return 0, false
-	}
+func (x *index) mostSpecific(matching []template, path string, unlisted int64) (cost int64) {
 	if t, ok := x.longestPrefix(path); ok {
 		matching = append(matching, t)
+	}
+	switch len(matching) {
+	case 0:
+		return unlisted
+	case 1:
+		return matching[0].cost
 	}
 	for _, t := range matching {
 		moreSpecific := func(u template) bool { return !u.constrained && t.covers(u) && !u.covers(t) }
@@ -132,5 +162,5 @@ func (x *index) byTemplate(path string) (cost int64, found bool) {
 			cost = max(cost, t.cost)
 		}
 	}
-	return cost, true
+	return cost
 }

@@ -8,7 +8,14 @@ import (
 )
 
 // Fold returns s in lower case. Letters with the same upper case become the same letter, such as s and the long s.
-func Fold(s string) string { return strings.Map(fold, s) }
+func Fold(s string) string {
+	for i := range len(s) {
+		if c := s[i]; c >= utf8.RuneSelf || 'A' <= c && c <= 'Z' {
+			return strings.Map(fold, s)
+		}
+	}
+	return s // as for most paths
+}
 
 func fold(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }
 
