@@ -1,6 +1,7 @@
 package bans
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -186,6 +187,68 @@ func TestAFloodOfKeysForgetsNoneThatIsBanned(t *testing.T) {
 		if x.Level > 0 || !x.Until.IsZero() {
 			t.Fatalf("seed %d: %+v should be over", seed, x)
 		}
+	}
+}
+
+// The reference reads every entry for each new key.
+func TestAFullTableEvictsTheLeastImportantKey(t *testing.T) {
+	scale.Seeds(t, 20, func(t *testing.T, seed uint64) {
+		const capacity = 12
+		rng := rand.New(rand.NewPCG(seed, 0))
+		table, want := newBanTable(capacity*banShards), map[banKey]*banEntry{}
+		var keys []banKey // of one shard
+		for i := 0; len(keys) < 3*capacity; i++ {
+			if k := (banKey{scopeR, fmt.Sprint(i)}); table.shard(k) == &table.shards[0] {
+				keys = append(keys, k)
+			}
+		}
+		// The times are large and random, so that no two entries tie.
+		span := func(seconds int64) time.Duration { return time.Duration(1 + rng.Int64N(seconds*1e9)) }
+		policies := []*Policy{NewPolicy(2, span(20), time.Minute, span(60)), NewPolicy(4, span(5), time.Minute, span(300))}
+		var now clock.Instant
+		for range 2000 {
+			now = now.Add(span(2))
+			k := keys[rng.IntN(1+rng.IntN(len(keys)))]
+			if want[k] == nil {
+				evictLinearly(want, capacity, now)
+				want[k] = &banEntry{quietSince: now}
+			}
+			if rng.IntN(20) == 0 {
+				b := &sharedBan{Left: span(30), Decay: span(60), Level: 1 + rng.Int32N(3)}
+				table.adopt(now, k, b)
+				want[k].adopt(now, b)
+			} else {
+				p := policies[rng.IntN(2)]
+				table.deny(now, k, Denial{}, p)
+				want[k].deny(now, Denial{}, p)
+			}
+			if k := keys[rng.IntN(len(keys))]; rng.IntN(20) == 0 {
+				table.remove(now, k)
+				delete(want, k)
+			}
+			for _, k := range keys {
+				if got := table.get(k); got != *cmp.Or(want[k], &banEntry{}) {
+					t.Fatalf("at %d, key %s has %+v, want %+v", now, k.key, got, want[k])
+				}
+			}
+		}
+	})
+}
+
+func evictLinearly(entries map[banKey]*banEntry, capacity int, now clock.Instant) {
+	if len(entries) < capacity {
+		return
+	}
+	var least banKey
+	for k, entry := range entries {
+		if entry.age(now); entry.expired(now) {
+			delete(entries, k)
+		} else if least.scope == nil || entry.less(entries[least], now) {
+			least = k
+		}
+	}
+	if len(entries) == capacity {
+		delete(entries, least)
 	}
 }
 
