@@ -56,7 +56,7 @@ func (rs *RuleSet) fallsBackToAddress(r *rule) bool {
 			return false
 		}
 		lacking := &rule{Rule: r.Rule, needs: append(slices.Clone(conditions), term{kind: isNot, terms: []term{key}})}
-		return !slices.ContainsFunc(rs.enforced, func(other *rule) bool { return other.covers(lacking) })
+		return len(rs.earlier.covering(lacking)) == 0
 	})
 }
 
