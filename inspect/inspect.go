@@ -1,12 +1,12 @@
-// Package inspect reports the members, statistics, top keys and health of a running cluster. It never changes a limit
-// or a key.
+// Package inspect reports the members, statistics, keys and health of a running cluster. It never changes a limit or a
+// key.
 //
 //	for _, m := range node.Inspect().Info().Members {
 //		fmt.Println(m.Name, m.State)
 //	}
 //
-// Start with [Node]. Its methods Info, Stats and Events read local state only. Top, Explain and Doctor query all
-// members, and report which of them did not respond.
+// Start with [Node]. Its methods Info, Stats and Events read local state only. Top, Keys, Explain and Doctor query
+// all members, and report which of them did not respond.
 package inspect
 
 import (
@@ -35,6 +35,17 @@ type Node interface {
 	// For each limit and list, a node tracks 512 keys, including every key with more than 1/256 of the node's usage or
 	// denials in a minute. Usage from allowances and grants appears after the next sync.
 	Top(ctx context.Context, limit string, count int) (Top, error)
+
+	// Keys lists the keys of a limit that are in use anywhere in the cluster. A key that stays in use throughout a
+	// listing appears exactly once, even if the membership changes. Usage from allowances and grants appears after the
+	// next sync. In split mode, Used is the sum over all members.
+	//
+	// Each page costs every owner a scan of all its keys, so prefer large pages.
+	//
+	// Keys waits for unresponsive owners until ctx ends, or for 10 s if it has no deadline. It then returns
+	// jatah.ErrNoAnswer, and you can retry with the same cursor. Other errors are jatah.ErrUnknownLimit,
+	// jatah.ErrInvalid and jatah.ErrClosed.
+	Keys(ctx context.Context, q KeysQuery) (KeyPage, error)
 
 	// Explain describes how the limits treat a key, and the composite keys that have it as a part. An address also
 	// matches its normalized form. Explain lists the keys that are in use, were denied or have an override, each under

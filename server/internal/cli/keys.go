@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/node/inspector/keylist"
+	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
@@ -123,7 +123,7 @@ func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format
 // page fetches one page. It retries while an owner is unresponsive.
 func (f *keysFlags) page(ctx context.Context, limit, cursor string) (page bodies.KeyPage, err error) {
 	query := url.Values{"limit": {limit}, "contains": {f.contains}, "cursor": {cursor},
-		"count": {strconv.Itoa(keylist.MaxKeys)}}
+		"count": {strconv.Itoa(inspect.MaxKeys)}}
 	if f.above != "" {
 		query.Set("above", strings.TrimSuffix(f.above, "%"))
 	}

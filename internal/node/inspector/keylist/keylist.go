@@ -13,18 +13,14 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/keyscan"
 	"github.com/jatah-io/jatah/internal/node/core"
 	"github.com/jatah-io/jatah/internal/node/inspector/display"
 	"github.com/jatah-io/jatah/internal/node/inspector/members"
 	"github.com/jatah-io/jatah/internal/node/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
-)
-
-// The default and the largest KeysQuery.Count.
-const (
-	DefaultKeys = 1000
-	MaxKeys     = 10000
 )
 
 const (
@@ -50,67 +46,26 @@ func New(c *core.Node, m *members.Directory) *Scanner {
 	return sc
 }
 
-// KeysQuery selects one page of [Scanner.Keys].
-type KeysQuery struct {
-	Limit    string // a name, or a definition such as 100/min
-	Contains string // only keys with this text in one of their parts; "": all
-	Cursor   string // KeyPage.Next of the page before, from any node; "": the first page
-	Count    int    // the page size, up to MaxKeys; 0 means DefaultKeys
-
-	// Above, if positive, selects the keys that have used at least this percentage of any rate of their own quota.
-	// They come in a single page, fullest first. It is invalid with a Cursor, and in split mode.
-	Above int
-}
-
-// KeyPage is the result of [Scanner.Keys]. A page may be short or empty before the end.
-type KeyPage struct {
-	Keys      []KeyUsage // sorted by the bytes of the key, unless KeysQuery.Above is set
-	Truncated bool       // more keys are above the percentage, but none is fuller than those listed
-	Next      string     // the cursor of the next page; "": this is the last
-	Missing   []string   // in split mode, the unresponsive stateful members whose shares are missing; sorted
-}
-
-// KeyUsage describes a key that is in use. The numbers are tokens, or permits of a concurrency limit.
-// Used, Burst and ResetAt describe the rate with the longest period, while Remaining is what all rates allow now.
-type KeyUsage struct {
-	Key        string // see inspect.SplitKey
-	Plan       string // empty if the quota of the limit or of an override applies
-	Used       int64  // exceeds Burst if the key is in debt
-	Remaining  int64
-	Burst      int64
-	ResetAfter time.Duration      // until the key is full; jatah.Never while it holds permits
-	ResetAt    time.Time          // when Used is back at 0, in UTC; zero for permits
-	Rates      []hybrid.RateUsage // nil for permits
-}
-
-// Keys lists the keys of a limit that are in use anywhere in the cluster. A key that stays in use throughout a listing
-// appears exactly once, even if the membership changes. Usage from allowances and grants appears after the next sync.
-// In split mode, Used is the sum over all members.
-//
-// Each page costs every owner a scan of all its keys, so prefer large pages.
-//
-// Keys waits for unresponsive owners until ctx ends, or for 10 s if it has no deadline. It then returns
-// jatah.ErrNoAnswer, and you can retry with the same cursor. Other errors are jatah.ErrUnknownLimit,
-// jatah.ErrInvalid and jatah.ErrClosed.
-func (sc *Scanner) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
+// Keys implements [inspect.Node].
+func (sc *Scanner) Keys(ctx context.Context, q inspect.KeysQuery) (inspect.KeyPage, error) {
 	def, known := sc.specOf(q.Limit)
 	if !known {
-		return KeyPage{}, fmt.Errorf("%w: %q", nodeerr.ErrUnknownLimit, q.Limit)
+		return inspect.KeyPage{}, fmt.Errorf("%w: %q", nodeerr.ErrUnknownLimit, q.Limit)
 	}
 	if q.Above > 0 && def.Mode == spec.Split {
-		return KeyPage{}, nodeerr.Explain(hybrid.ErrInvalid, "in split mode no node knows a key's total usage; "+
+		return inspect.KeyPage{}, nodeerr.Explain(hybrid.ErrInvalid, "in split mode no node knows a key's total usage; "+
 			"list all keys")
 	}
 	q.Limit = def.Name
-	request, err := q.request()
+	request, err := requestOf(q)
 	if err != nil {
-		return KeyPage{}, err
+		return inspect.KeyPage{}, err
 	}
 	s, err := sc.scanWhole(ctx, request)
 	if err != nil {
-		return KeyPage{}, err
+		return inspect.KeyPage{}, err
 	}
-	var page KeyPage
+	var page inspect.KeyPage
 	if def.Mode == spec.Split {
 		page.Missing = s.Missing
 	}
@@ -124,12 +79,14 @@ func (sc *Scanner) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
 		for _, u := range k.Rates {
 			left = min(left, u.Limit-u.Used)
 		}
-		page.Keys = append(page.Keys, KeyUsage{Key: k.Name.Key, Plan: k.Plan, Used: k.Used, Remaining: max(0, left),
-			Burst: k.Burst, ResetAfter: k.ResetAfter, ResetAt: bucket.Longest(k.Rates).ResetTime(),
-			Rates: hybrid.RateUsages(k.Rates)})
+		page.Keys = append(page.Keys, inspect.KeyUsage{Key: k.Name.Key, Plan: k.Plan, Used: k.Used,
+			Remaining: max(0, left), Burst: k.Burst, ResetAfter: k.ResetAfter, ResetAt: bucket.Longest(k.Rates).ResetTime(),
+			Rates: convert.All(hybrid.RateUsages(k.Rates), publicUsage)})
 	}
 	return page, nil
 }
+
+func publicUsage(u hybrid.RateUsage) inspect.RateUsage { return inspect.RateUsage(u) }
 
 // specOf returns the definition of a named or an inline limit. The caller must not change it.
 func (sc *Scanner) specOf(limit string) (def *spec.Spec, known bool) {
@@ -172,10 +129,11 @@ func (sc *Scanner) scanWhole(ctx context.Context, q ScanRequest) (ClusterScan, e
 	return ClusterScan{}, hybrid.ErrClosed
 }
 
-// request validates the query and converts it.
-func (q *KeysQuery) request() (ScanRequest, error) {
-	if q.Count < 0 || q.Count > MaxKeys {
-		return ScanRequest{}, nodeerr.Explain(hybrid.ErrInvalid, "a page of %d keys; ask for 1 to %d", q.Count, MaxKeys)
+// requestOf validates the query and converts it.
+func requestOf(q inspect.KeysQuery) (ScanRequest, error) {
+	if q.Count < 0 || q.Count > inspect.MaxKeys {
+		return ScanRequest{}, nodeerr.Explain(hybrid.ErrInvalid, "a page of %d keys; ask for 1 to %d",
+			q.Count, inspect.MaxKeys)
 	}
 	if q.Above < 0 {
 		return ScanRequest{}, nodeerr.Explain(hybrid.ErrInvalid, "the percentage %d is negative", q.Above)
@@ -191,8 +149,8 @@ func (q *KeysQuery) request() (ScanRequest, error) {
 		return ScanRequest{}, nodeerr.Explain(nodeerr.ErrCursor, "the cursor is not from a page of this limit; "+
 			"pass it unchanged, or omit it to start over")
 	}
-	return ScanRequest{Limit: q.Limit, Text: q.Contains, After: after, Count: cmp.Or(q.Count, DefaultKeys),
-		Above: q.Above}, nil
+	return ScanRequest{Limit: q.Limit, Text: q.Contains, After: after, Above: q.Above,
+		Count: cmp.Or(q.Count, inspect.DefaultKeys)}, nil
 }
 
 // cursorAfter returns the cursor of the page that begins after a key: a checksum of the name, followed by the key. The

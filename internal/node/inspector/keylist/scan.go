@@ -160,7 +160,7 @@ func (sc *Scanner) handleScan(ctx context.Context, _ string, request []byte) ([]
 	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, fmt.Errorf("malformed request: %w", err)
 	}
-	if q.Count < 1 || q.Count > MaxKeys {
+	if q.Count < 1 || q.Count > inspect.MaxKeys {
 		return nil, errors.New("the number of keys is out of range")
 	}
 	select {
