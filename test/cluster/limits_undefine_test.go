@@ -18,7 +18,7 @@ func TestServersFollowTheRoutesOfAGateway(t *testing.T) {
 		const routes = 600
 		gateway := f.launch().node
 		route := func(set, i int) jatah.Limit {
-			return jatah.Limit{Name: fmt.Sprintf("route-%d-%d@kubernetescrd", set, i), Rate: jatah.PerDay(10)}
+			return jatah.Limit{Name: fmt.Sprintf("route-%d-%078d@kubernetescrd", set, i), Rate: jatah.PerDay(10)}
 		}
 		var passed []int
 		for _, set := range []int{0, 1, 0} {
