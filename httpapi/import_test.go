@@ -47,3 +47,28 @@ func TestImportOfAKey(t *testing.T) {
 	a.want(400, "PUT /v1/keys?limit=quota&key=&used=1", "", "empty")
 	a.want(404, "PUT /v1/keys?limit=no&key=a&used=1", "", "unknown-limit")
 }
+
+func TestABatchOfKeysStopsBeforeARowThatFails(t *testing.T) {
+	a := newAPI(t, Config{})
+	a.want(201, "PUT /v1/limits/quota", `{"rate":"100/d","plans":{"pro":{"rate":"1000/d"}}}`, "")
+	const put, bad = "PUT /v1/keys/batch", `{"key":"c","used":1,"plan":"gold"}`
+	rows := func(list string) string { return `{"limit":"quota","rows":[` + list + `]}` }
+	a.want(200, put, rows(`{"key":["a",""],"used":500,"plan":"pro"},{"key":"b","used":1,`+
+		`"reset_at":"2001-01-01T00:00:00Z"},`+bad+`,{"key":"d","used":1}`),
+		`{"results":[{"expired":false,"raised":true,"short":false,"plan_changed":true,"used":500,"burst":1000},`+
+			`{"expired":true,"raised":false,"short":false,"plan_changed":false,"used":0,"burst":0}]}`)
+	a.want(200, "GET /v1/peek?limit=quota&key=a&key=", "", `"spent":500`)
+	a.want(200, "GET /v1/peek?limit=quota&key=d", "", `"spent":0`)
+	for list, want := range map[string]string{
+		bad:                                      "it has pro",
+		``:                                       "send 1 to 1000",
+		`{"key":"a"}`:                            "used",
+		`{"key":"a","used":-1}`:                  "rows[0].used",
+		`{"key":"","used":1}`:                    "empty",
+		`{"key":[],"used":1}`:                    "empty",
+		`{"key":"a","used":1,"reset_at":"soon"}`: "rows[0].reset_at",
+	} {
+		a.want(400, put, rows(list), want)
+	}
+	a.want(404, put, `{"limit":"no","rows":[{"key":"a","used":1}]}`, "unknown-limit")
+}

@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strconv"
-	"strings"
 	"unicode/utf8"
 )
 
@@ -16,16 +14,15 @@ func FromJSON(b []byte) (Value, error) {
 	if !utf8.Valid(b) {
 		return Value{}, errors.New("it is not UTF-8 text")
 	}
-	var whole json.RawMessage
-	if err := json.Unmarshal(b, &whole); err != nil {
+	if !json.Valid(b) {
+		err := json.Unmarshal(b, new(json.RawMessage))
 		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 			return Value{}, fmt.Errorf("it is not JSON, at %s: %w", placeOf(b, int(syntax.Offset)), err)
 		}
 		return Value{}, fmt.Errorf("it is not JSON: %w", err)
 	}
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.UseNumber()
-	return readJSON(d), nil
+	r := jsonReader{text: b}
+	return r.value(), nil
 }
 
 // PlaceIn returns a function that gives the line and column of a value in b.
@@ -42,42 +39,91 @@ func placeOf(b []byte, end int) string {
 	return fmt.Sprintf("line %d, column %d", line, column)
 }
 
-// readJSON reads one value. The text is known to be well formed, so the decoder returns no errors.
-func readJSON(d *json.Decoder) Value {
-	token, _ := d.Token()
-	at := int(d.InputOffset())
-	switch token := token.(type) {
-	case string:
-		return Value{Shape: String, Text: token, At: at}
-	case json.Number:
-		if strings.ContainsAny(token.String(), ".eE") {
-			return Value{Shape: Fraction, Text: token.String(), At: at}
-		}
-		return Value{Shape: Whole, Text: token.String(), At: at}
-	case bool:
-		return Value{Shape: Bool, Text: strconv.FormatBool(token), At: at}
-	case json.Delim:
-		if token == '{' {
-			return Value{Shape: Group, Members: readMembers(d), At: at}
-		}
-		return Value{Shape: Sequence, Items: readItems(d), At: at}
-	}
-	return Value{Shape: Null, At: at}
+// A jsonReader splits a text that is known to be valid JSON. json.Decoder.Token would do, but it builds a syntax error
+// at the end of each value, which makes it several times slower.
+type jsonReader struct {
+	text []byte
+	at   int
 }
 
-func readMembers(d *json.Decoder) (members []Member) {
-	for d.More() {
-		name := readJSON(d)
-		members = append(members, Member{Name: name, Value: readJSON(d)})
+// value reads the next value.
+func (r *jsonReader) value() (v Value) {
+	token := r.token()
+	v.At = r.at
+	switch token[0] {
+	case '{':
+		v.Shape = Group
+		for !r.closes() {
+			name := r.value()
+			v.Members = append(v.Members, Member{Name: name, Value: r.value()})
+		}
+	case '[':
+		v.Shape = Sequence
+		for !r.closes() {
+			v.Items = append(v.Items, r.value())
+		}
+	case '"':
+		v.Shape, v.Text = String, unquote(token)
+	case 't', 'f':
+		v.Shape, v.Text = Bool, string(token)
+	case 'n':
+		v.Shape = Null
+	default:
+		v.Shape, v.Text = Whole, string(token)
+		if bytes.ContainsAny(token, ".eE") {
+			v.Shape = Fraction
+		}
 	}
-	_, _ = d.Token() // the closing brace
-	return members
+	return v
 }
 
-func readItems(d *json.Decoder) (items []Value) {
-	for d.More() {
-		items = append(items, readJSON(d))
+// token reads an opening bracket or a whole scalar.
+func (r *jsonReader) token() []byte {
+	first, start := r.peek(), r.at
+	r.at++
+	switch first {
+	case '{', '[':
+	case '"':
+		for ; r.text[r.at] != '"'; r.at++ {
+			if r.text[r.at] == '\\' {
+				r.at++
+			}
+		}
+		r.at++
+	default:
+		for r.at < len(r.text) && !isSeparator(r.text[r.at]) && !isClosing(r.text[r.at]) {
+			r.at++
+		}
 	}
-	_, _ = d.Token() // the closing bracket
-	return items
+	return r.text[start:r.at]
+}
+
+// closes reads a closing bracket, if that comes next.
+func (r *jsonReader) closes() bool {
+	if !isClosing(r.peek()) {
+		return false
+	}
+	r.at++
+	return true
+}
+
+// peek moves to the next token, and returns its first byte.
+func (r *jsonReader) peek() byte {
+	for isSeparator(r.text[r.at]) {
+		r.at++
+	}
+	return r.text[r.at]
+}
+
+func isSeparator(c byte) bool { return c <= ' ' || c == ',' || c == ':' }
+
+func isClosing(c byte) bool { return c == '}' || c == ']' }
+
+func unquote(token []byte) string {
+	if !bytes.ContainsRune(token, '\\') {
+		return string(token[1 : len(token)-1])
+	}
+	var text string
+	_ = json.Unmarshal(token, &text) // the token is valid
+	return text
 }

@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+	"unicode/utf8"
+
+	"github.com/jatah-io/jatah/internal/web/bodies"
+)
+
+// The size of one call. A node charges a connection for its body, and all workers must fit the smallest budget.
+const (
+	rowsPerCall     = 100
+	keyBytesPerCall = 8 << 10
+)
+
+// A rowSender sends the rows of an import to one limit. It is safe for concurrent use.
+type rowSender struct {
+	node    *api
+	limit   string
+	noBatch atomic.Bool // the node does not know the call for several rows
+}
+
+// send imports at least the first of rows, and returns the results of those that it has imported. An error is that of
+// the first row.
+func (s *rowSender) send(ctx context.Context, rows []usageRow) ([]bodies.KeyImported, error) {
+	if s.noBatch.Load() {
+		return s.sendOne(ctx, &rows[0])
+	}
+	batch := batchOf(rows)
+	if len(batch) < 2 {
+		return s.sendOne(ctx, &rows[0])
+	}
+	body := map[string]any{"limit": s.limit, "rows": batch}
+	status, answer, err := s.node.call(ctx, http.MethodPut, "/v1/keys/batch", body, http.StatusOK)
+	if isRejection(status) { // by an older node or a proxy, or because of the first row, whose own call says why
+		s.noBatch.Store(true)
+		return s.sendOne(ctx, &rows[0])
+	}
+	var done bodies.KeysImported
+	if err == nil {
+		err = s.node.decode(answer, &done)
+	}
+	if n := len(done.Results); err == nil && (n == 0 || n > len(batch)) {
+		err = fmt.Errorf("unexpected response from %s: %d results for %d rows", s.node.base, n, len(batch))
+	}
+	return done.Results, err
+}
+
+func isRejection(status int) bool {
+	return status >= http.StatusBadRequest && status < http.StatusInternalServerError
+}
+
+// sendOne puts the row in the query, which can name any key.
+func (s *rowSender) sendOne(ctx context.Context, row *usageRow) ([]bodies.KeyImported, error) {
+	q := url.Values{"limit": {s.limit}, "key": row.key, "used": {strconv.FormatInt(row.used, 10)}}
+	if row.plan != "" {
+		q.Set("plan", row.plan)
+	}
+	if !row.resetAt.IsZero() {
+		q.Set("reset_at", row.resetAt.Format(time.RFC3339Nano))
+	}
+	var done bodies.KeyImported
+	_, answer, err := s.node.call(ctx, http.MethodPut, "/v1/keys?"+q.Encode(), nil, http.StatusOK)
+	if err == nil {
+		err = s.node.decode(answer, &done)
+	}
+	return []bodies.KeyImported{done}, err
+}
+
+// A batchRow is a row of PUT /v1/keys/batch.
+type batchRow struct {
+	Key     []string `json:"key"`
+	Used    int64    `json:"used"`
+	ResetAt string   `json:"reset_at,omitempty"`
+	Plan    string   `json:"plan,omitempty"`
+}
+
+// batchOf returns the first rows that fit one call. It stops at a key that JSON cannot hold.
+func batchOf(rows []usageRow) []batchRow {
+	batch, size := make([]batchRow, 0, len(rows)), 0
+	for _, row := range rows {
+		for _, part := range row.key {
+			size += len(part) + len(`"",`)
+		}
+		if size > keyBytesPerCall || slices.ContainsFunc(row.key, func(part string) bool { return !utf8.ValidString(part) }) {
+			break
+		}
+		next := batchRow{Key: row.key, Used: row.used, Plan: row.plan}
+		if !row.resetAt.IsZero() {
+			next.ResetAt = row.resetAt.Format(time.RFC3339Nano)
+		}
+		batch = append(batch, next)
+	}
+	return batch
+}
