@@ -1,0 +1,21 @@
+package httpapi
+
+import (
+	"cmp"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/spec"
+)
+
+// fitPreflight returns the limiter for a take that pays for a CORS preflight, and lowers its cost to what can pass.
+// A preflight has no user, and so no plan. If it could never be paid for, one that failed would lock out its address
+// for good.
+func (t *take) fitPreflight(l *node.Limiter) *node.Limiter {
+	if l.Capacity() == 0 {
+		daily, _ := l.With(spec.Quota{Rate: jatah.PerDay(1)}) // nil if the quota does not fit the limit
+		l = cmp.Or(daily, l)
+	}
+	t.cost = min(t.cost, max(1, l.Capacity()))
+	return l
+}
