@@ -32,6 +32,23 @@ func (v *verdict) limitMembers() (members string) {
 	return members + `,"violated":` + string(encode(violated))
 }
 
+// unavailable reports whether a node has denied the request only because of an outage.
+func (v *verdict) unavailable() bool { return v.Source == "deny" || v.EmptyShare }
+
+// respond passes a request on after its delay, or denies it.
+func (v *verdict) respond(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	if v.OK && v.Delay > 0 {
+		v.Err = sleep(r.Context(), v.Delay)
+		v.OK = v.Err == nil
+	}
+	v.setHeaders(w.Header(), r)
+	if v.OK {
+		next.ServeHTTP(w, r)
+		return
+	}
+	v.deny(w, r)
+}
+
 // deny responds to a request that may not pass.
 func (v *verdict) deny(w http.ResponseWriter, r *http.Request) {
 	head, d := w.Header(), &v.Decision
@@ -43,13 +60,16 @@ func (v *verdict) deny(w http.ResponseWriter, r *http.Request) {
 	case errors.Is(d.Err, errKey), isProblem && strings.HasPrefix(p.Field, "key"):
 		status, slug, members = http.StatusBadRequest, "bad-request", ""
 		detail = "Rejected, because the rate limit key is missing or invalid."
+	case errors.Is(d.Err, errHiddenClient):
+		status, slug, members = http.StatusInternalServerError, "untrusted-proxy", ""
+		detail = "The server is misconfigured: " + hiddenClients + "."
 	case isRejection(d.Err), errors.Is(d.Err, errPanic):
 		status, slug, detail, members = http.StatusInternalServerError, "internal", "The limiter is misconfigured.", ""
 	case d.Err != nil:
 		head.Set("Retry-After", "1")
 		wait = `,"retry_after_ms":1000`
 		fallthrough
-	case d.Source == "deny", d.EmptyShare:
+	case v.unavailable():
 		status, slug, detail, members = http.StatusServiceUnavailable, "unavailable", web.DetailUnavailable, wait
 	case d.Blocked:
 		head.Set(web.BlockedHeader, "true")

@@ -31,20 +31,24 @@ func AnswersPreflight(status int, head http.Header, bytes int64) bool {
 // preflight gets no content from a handler that ignores the method.
 type Bodyless struct {
 	http.ResponseWriter
-	started bool
+	Status  int   // 0 until the response has begun
+	Dropped int64 // bytes
 }
 
 // WriteHeader removes Content-Length, which would promise a body.
 func (b *Bodyless) WriteHeader(status int) {
-	b.started = b.started || status >= http.StatusOK
+	if b.Status == 0 && status >= http.StatusOK {
+		b.Status = status
+	}
 	b.Header().Del("Content-Length")
 	b.ResponseWriter.WriteHeader(status)
 }
 
 func (b *Bodyless) Write(p []byte) (int, error) {
-	if !b.started {
+	if b.Status == 0 {
 		b.WriteHeader(http.StatusOK)
 	}
+	b.Dropped += int64(len(p))
 	return len(p), nil
 }
 
