@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from ._address import address_key
 from ._asgi import ASGIMiddleware
+from ._credentials import hashed
 from ._sync import Client
 from ._types import DeadlineError, Decision, Error, InvalidError, Key, Quota, Result, State, Take, UnavailableError
 from ._wsgi import WSGIMiddleware
@@ -25,5 +26,5 @@ else:
 
 __all__ = [
     "ASGIMiddleware", "AsyncClient", "Client", "DeadlineError", "Decision", "Error", "InvalidError", "Key", "Quota",
-    "Result", "State", "Take", "UnavailableError", "WSGIMiddleware", "address_key",
+    "Result", "State", "Take", "UnavailableError", "WSGIMiddleware", "address_key", "hashed",
 ]

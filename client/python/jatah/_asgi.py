@@ -3,8 +3,9 @@ from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, cast
 
 from ._address import UNKNOWN, address_key
-from ._headers import merge
+from ._headers import Headers, merge
 from ._middleware import Fallback, Flow, Limiter, Option, Request
+from ._preflights import MAX_BODY, is_free
 from ._responses import Verdict
 from ._sync import Client
 from ._types import Key, Quota
@@ -13,6 +14,7 @@ if TYPE_CHECKING:
     from ._async import AsyncClient
 
 Message = MutableMapping[str, Any]
+Receive = Callable[[], Awaitable[Message]]
 Send = Callable[[Message], Awaitable[None]]
 
 
@@ -20,11 +22,12 @@ class ASGIMiddleware:
     """Takes from `limit` for each request to an ASGI application, such as FastAPI.
 
     `key`, `plan`, `cost`, `quota` and `skip` are values, or functions of the scope, which may be async. The default key
-    is the `address_key` of the client. Without a cost, the node prices the path by the limit's `costs`. A skipped
-    request needs no node, and neither does a CORS preflight.
+    is the `address_key` of the client, or of what the function `address` returns. Forged CORS preflights count by that
+    address too. Without a cost, the node prices the path by the limit's `costs`. A skipped request needs no node.
 
-    Keys are visible to monitoring, so use an account's ID and not a credential. Above 1024 bytes, a key of one part is
-    hashed, and a key of several parts is invalid.
+    Keys are visible to monitoring, so use an account's ID. A key that the request has as a credential is an error,
+    unless it is `hashed` or `plain_key` is set. Above 1024 bytes, a key of one part is hashed, and a key of several
+    parts is invalid.
 
     `fallback` applies to a request that no node decides. With "local", each process enforces the limit that it last
     learned from the nodes. If it has learned none and no node answers, each key gets 100 requests and then 10 a second.
@@ -38,31 +41,61 @@ class ASGIMiddleware:
         self, app: Callable[..., Awaitable[None]], client: "AsyncClient", limit: str, *,
         key: Option[Key | None] = None, plan: Option[str | None] = None, cost: Option[int | None] = None,
         quota: Option[Quota | None] = None, skip: Option[bool] = False, fallback: Fallback = "local",
-        on_error: Callable[[Exception], object] | None = None,
+        on_error: Callable[[Exception], object] | None = None, address: Option[str | None] = None,
+        plain_key: bool = False,
     ) -> None:
         if isinstance(client, Client):
             raise TypeError("ASGIMiddleware needs a jatah.AsyncClient, because a Client would block the event loop")
         self.app = app
-        options = {"key": key, "plan": plan, "cost": cost, "quota": quota, "skip": skip}
-        self._limiter = Limiter(client._take_or_probe, limit, options, fallback, on_error)
+        options = {
+            "key": key, "plan": plan, "cost": cost, "quota": quota, "skip": skip, "address": address,
+            "plain_key": plain_key,
+        }
+        self._limiter = Limiter(client._take_or_probe, sleep, limit, options, fallback, on_error)
 
-    async def __call__(self, scope: Message, receive: Callable[[], Awaitable[Message]], send: Send) -> None:
+    async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
         if scope["type"] not in ("http", "websocket"):
             return await self.app(scope, receive, send)
         verdict = await run(self._limiter.decide(read(scope)))
         if verdict.delay:
-            import asyncio  # not at the top, because it imports ssl
-
-            await asyncio.sleep(verdict.delay)
+            await sleep(verdict.delay)
+        if verdict.drop_body:
+            return await self._without_body(scope, receive, send, verdict)
         if not verdict.status:
-            await self.app(scope, receive, amending(send, verdict) if verdict.headers or verdict.drop_body else send)
-            return
+            return await self.app(scope, receive, amending(send, verdict) if verdict.headers else send)
         kind = "websocket.http.response" if scope["type"] == "websocket" else "http.response"
         if scope["type"] == "websocket" and kind not in (scope.get("extensions") or ()):
             return await send({"type": "websocket.close"})
         headers = [(name.encode(), value.encode()) for name, value in verdict.headers.items()]
         await send({"type": f"{kind}.start", "status": verdict.status, "headers": headers})
         await send({"type": f"{kind}.body", "body": verdict.body})
+
+    async def _without_body(self, scope: Message, receive: Receive, send: Send, verdict: Verdict) -> None:
+        status, size, free = 0, 0, False
+        headers: Headers = []
+
+        async def dropping(message: Message) -> None:
+            nonlocal status, headers, size
+            if message["type"] == "http.response.start":
+                status, headers = message["status"], decoded(message)
+                kept = [header for header in headers if header[0].lower() != "content-length"]
+                message = {**message, "headers": encoded(kept)}
+            elif message["type"] != "http.response.trailers":  # also the extensions that send files
+                size += len(message.get("body", b"")) if message["type"] == "http.response.body" else MAX_BODY + 1
+                message = {"type": "http.response.body", "more_body": message.get("more_body", False)}
+            await send(message)
+
+        try:
+            await self.app(scope, receive, dropping)
+            free = is_free(status, headers, size)
+        finally:
+            verdict.settle(free)
+
+
+async def sleep(seconds: float) -> None:
+    import asyncio  # not at the top, because it imports ssl
+
+    await asyncio.sleep(seconds)
 
 
 def read(scope: Message) -> Request:
@@ -71,6 +104,7 @@ def read(scope: Message) -> Request:
     return Request(
         scope, scope.get("method", "GET"), path_of(scope), scope.get("query_string", b"").decode("latin-1"),
         client[0] if client else None, lambda name: headers.get(name.encode(), b"").decode("latin-1"),
+        lambda: decoded(scope),
         # uvicorn finds no client on a connection that was reset. On a unix socket, the server has no IP address either.
         lost_address=bool(not client and server and address_key(server[0]) != UNKNOWN),
     )
@@ -98,6 +132,8 @@ async def run(flow: Flow[Verdict]) -> Verdict:
                 value = flow.send(value)
     except StopIteration as stop:
         return cast(Verdict, stop.value)
+    finally:
+        flow.close()  # after a cancellation, it may hold the turn of a preflight
 
 
 def amending(send: Send, verdict: Verdict) -> Send:
@@ -105,13 +141,15 @@ def amending(send: Send, verdict: Verdict) -> Send:
 
     async def amended(message: Message) -> None:
         if message["type"] == "http.response.start":
-            headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in message.get("headers", ())]
-            if verdict.drop_body:
-                headers = [header for header in headers if header[0].lower() != "content-length"]
-            merged = merge(verdict.headers, headers)
-            message = {**message, "headers": [(n.encode("latin-1"), v.encode("latin-1")) for n, v in merged]}
-        elif verdict.drop_body and message["type"] != "http.response.trailers":  # also the extensions that send files
-            message = {"type": "http.response.body", "more_body": message.get("more_body", False)}
+            message = {**message, "headers": encoded(merge(verdict.headers, decoded(message)))}
         await send(message)
 
     return amended
+
+
+def decoded(message: Message) -> Headers:
+    return [(name.decode("latin-1"), value.decode("latin-1")) for name, value in message.get("headers", ())]
+
+
+def encoded(headers: Headers) -> list[tuple[bytes, bytes]]:
+    return [(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers]

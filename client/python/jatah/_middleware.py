@@ -3,11 +3,14 @@
 import hashlib
 import logging
 import math
-from collections.abc import Awaitable, Callable, Generator, Mapping
+from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
+from functools import partial
 from time import monotonic
 from typing import Any, Literal, NamedTuple, TypeVar, Union
 from urllib.parse import parse_qsl, quote_from_bytes
 
+from . import _credentials as credentials
+from . import _preflights as preflights
 from . import _responses as responses
 from . import _wire as wire
 from ._address import address_key
@@ -15,6 +18,7 @@ from ._buckets import Bucket, Usage
 from ._denials import Denials
 from ._headers import EXPOSE, EXPOSED
 from ._local import GUESSED, LEARNED, LocalFallback
+from ._proxies import HIDDEN_CLIENTS, hides_client
 from ._responses import Verdict
 from ._types import Decision, Error, InvalidError, UnavailableError
 
@@ -44,6 +48,7 @@ class Request(NamedTuple):
     query: str
     address: str | None
     header: Callable[[str], str]  # by lower-case name; "" if it is absent
+    headers: Callable[[], Iterable[tuple[str, str]]]  # all of them, with their names in lower case
     lost_address: bool = False  # the visitor hung up before the server read its address
 
     def is_preflight(self) -> bool:
@@ -59,20 +64,25 @@ class Limiter:
     """Decides the requests of one middleware. It is safe with threads."""
 
     def __init__(
-        self, take: Callable[[bytes], Decision | Awaitable[Decision]], limit: str, options: Mapping[str, object],
-        fallback: Fallback, on_error: Callable[[Exception], object] | None,
+        self, take: Callable[[bytes], Decision | Awaitable[Decision]], sleep: Callable[[float], object], limit: str,
+        options: Mapping[str, object], fallback: Fallback, on_error: Callable[[Exception], object] | None,
     ) -> None:
         if fallback not in ("local", "deny"):
             raise ValueError(f'fallback must be "local" or "deny", not {fallback!r}')
         if on_error is not None and not callable(on_error):
             raise TypeError("on_error must be a function")
+        if options["address"] is not None and not callable(options["address"]):
+            raise TypeError("address must be a function")
         self._take = take
+        self._sleep = sleep
         self._limit = limit
         self._options = options
         self._on_error = on_error or self._log
         self._logged: dict[object, float] = {}  # by kind, so that bad keys cannot hide an outage or a bug
         self._denials = Denials()
         self._preflights = Usage()
+        self._accounts = preflights.Accounts()
+        self._reported_proxy = False
         self._local = LocalFallback() if fallback == "local" else None
         self._check_constants()
 
@@ -100,52 +110,98 @@ class Limiter:
         except InvalidError as error:
             raise ValueError(str(error)) from None
 
-    def _decide_preflight(self, request: Request) -> Verdict:
-        """A preflight has no key and spends no quota. Nothing is free without bound, so its address is limited."""
-        if wait := self._preflights.take(address_key(request.address), PREFLIGHT_LIMIT):
-            return responses.local_denial(wait, 0, [], request.header("accept"))
-        return Verdict({}, drop_body=True)
-
     def _decide(self, request: Request) -> Flow[Verdict]:
         try:
             if skips((yield from self._option("skip", request))):
                 return Verdict({})
             if request.lost_address:  # with any key, because a key function may read the address too
                 raise BadKey("the visitor hung up before its address was read", "key")
-            if request.is_preflight():
-                return self._decide_preflight(request)
-            take = yield from self._describe(request)
+            is_preflight = request.is_preflight()
+            address = (yield from self._address(request)) if is_preflight or self._options["key"] is None else ""
+            if is_preflight:
+                take = self._describe_preflight(request, address)
+            else:
+                take = yield from self._describe(request, address)
         except Exception as error:
             yield from self._report(error)
             return responses.bad_key() if isinstance(error, BadKey) else responses.misconfigured()
+        flow = self._decide_preflight(take, request, address) if is_preflight else self._decide_take(take, request)
+        verdict = yield from flow
+        return (yield from self._check_proxy(verdict, request, address)) if address else verdict
+
+    def _check_proxy(self, verdict: Verdict, request: Request, address: str) -> Flow[Verdict]:
+        """Report the first request that is counted by the address of a proxy, and turn each such 429 into an error."""
+        too_many = verdict.status == 429 and "jatah-blocked" not in verdict.headers
+        if (too_many or not self._reported_proxy) and hides_client(address, request.header):
+            self._reported_proxy = True
+            try:
+                yield from self._report(Error(HIDDEN_CLIENTS))
+            except BaseException:  # the request was cancelled
+                verdict.settle(True)
+                raise
+            if too_many:
+                return responses.problem(500, "untrusted-proxy", f"The server is misconfigured: {HIDDEN_CLIENTS}.", {})
+        return verdict
+
+    def _decide_preflight(self, take: wire.JSON, request: Request, address: str) -> Flow[Verdict]:
+        if wait := self._preflights.take(address, PREFLIGHT_LIMIT):  # nothing is free without bound
+            return responses.local_denial(wait, 0, [], request.header("accept"))
+        for _ in range(preflights.TRIES):
+            account, has_turn = self._accounts.claim(address)
+            probably_forged = account.unanswered and not account.owed  # but a debt comes first
+            if has_turn or probably_forged:
+                break
+            yield self._sleep(preflights.PAUSE)
+        if not has_turn:
+            verdict = yield from self._decide_take(take, request)
+            return verdict if verdict.status else Verdict({}, drop_body=True)
+        try:
+            while account.unanswered and account.owed:
+                if (verdict := (yield from self._decide_take(account.unanswered, request))).status:
+                    return verdict
+                account.owed -= 1
+        finally:
+            if account.owed:
+                account.busy = False
+        return Verdict({}, drop_body=True, settle=partial(self._accounts.settle, address, account, take))
+
+    def _decide_take(self, take: wire.JSON, request: Request) -> Flow[Verdict]:
         try:
             d = yield from self._ask(take)
         except UnavailableError as error:  # not a cancellation, so a visitor who hangs up cannot select the fallback
             return (yield from self._fall_back(error, take, request))
         except Error as error:
             yield from self._report(error)
+            if "preflight" in take:  # the request that follows shows a wrong setting, and an older node rejects these
+                return Verdict({})
             return responses.bad_key() if blames_key(error) else responses.misconfigured()
         if d.allowed:
             return Verdict(d.headers, delay=d.delay)
         return responses.denial(d, self._limit, request.header("accept"))
 
-    def _describe(self, request: Request) -> Flow[wire.JSON]:
-        """Return the request's take."""
-        by_address = self._options["key"] is None
-        key = address_key(request.address) if by_address else (yield from self._option("key", request))
+    def _address(self, request: Request) -> Flow[str]:
+        address: Any = (yield from self._option("address", request)) if self._options["address"] else request.address
+        return address_key(address)
+
+    def _describe_preflight(self, request: Request, address: str) -> wire.JSON:
+        """Return the take for a preflight. It calls none of the functions, because they may rely on a known user."""
+        plan, quota, cost = (None if callable(value := self._options[n]) else value for n in ("plan", "quota", "cost"))
+        take = {"limit": self._limit, "key": ["preflight", address], "preflight": True}
+        return priced(wire.with_quota(take, plan, quota), cost, request)
+
+    def _describe(self, request: Request, address: str) -> Flow[wire.JSON]:
+        """Return the request's take. `address` is "" if there is a key option."""
+        key = address or (yield from self._option("key", request))
         try:
             key = wire.key(shortened(key))  # before the other functions run, which may rely on a valid key
         except InvalidError as error:
             raise BadKey(str(error), "key") if error.field == "key" else error from None
+        if not address and not self._options["plain_key"]:
+            credentials.check(key, request.headers, request.query)
         plan = yield from self._option("plan", request)
         quota = yield from self._option("quota", request)
         cost = yield from self._option("cost", request)
-        take = wire.with_quota({"limit": self._limit, "key": key}, plan, quota)
-        if cost is not None:
-            take["cost"] = wire.integer(cost, "cost")
-        else:
-            take["path"] = quote_from_bytes(request.path[:MAX_PATH], PATH_DELIMITERS)[:MAX_PATH] or "/"
-        return take
+        return priced(wire.with_quota({"limit": self._limit, "key": key}, plan, quota), cost, request)
 
     def _option(self, name: str, request: Request) -> Flow[object]:
         option = self._options[name]
@@ -163,7 +219,7 @@ class Limiter:
             # A customer whose plan is not defined yet gets the limit's own quota, as in the embedded middleware.
             yield from self._report(error)
             d = yield self._take(wire.dump({name: value for name, value in take.items() if name != "plan"}))
-        if self._local:
+        if self._local and "preflight" not in take:  # the node may have adjusted its quota and cost
             self._local.learn(take, d)
         if not d.allowed and d.source != "deny":
             self._denials.add(encoded, d)
@@ -197,6 +253,15 @@ class Limiter:
 
 class BadKey(InvalidError):
     """The request has no usable key. Unlike an error that a function raises, this is the visitor's fault."""
+
+
+def priced(take: wire.JSON, cost: object, request: Request) -> wire.JSON:
+    """Add the cost to a take, or else the path by which the node finds it."""
+    if cost is not None:
+        take["cost"] = wire.integer(cost, "cost")
+    else:
+        take["path"] = quote_from_bytes(request.path[:MAX_PATH], PATH_DELIMITERS)[:MAX_PATH] or "/"
+    return take
 
 
 def shortened(key: object) -> object:

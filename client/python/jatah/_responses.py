@@ -2,7 +2,7 @@
 
 import json
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import NamedTuple
 
@@ -21,6 +21,7 @@ class Verdict(NamedTuple):
     delay: float = 0.0  # seconds to wait before the application runs
     # Browsers never read the body of a preflight's response. Without it, a forged one gets no content for free.
     drop_body: bool = False
+    settle: Callable[[bool], None] = lambda free: None  # must be told whether such a response was free, and only once
 
 
 def problem(status: int, slug: str, detail: str, headers: Mapping[str, str], **extra: object) -> Verdict:

@@ -6,6 +6,7 @@ from typing import Any, cast
 
 from ._headers import Headers, merge
 from ._middleware import Fallback, Flow, Limiter, Option, Request
+from ._preflights import MAX_BODY, is_free
 from ._responses import Verdict
 from ._sync import Client
 from ._types import Key, Quota
@@ -25,13 +26,17 @@ class WSGIMiddleware:
         self, app: Callable[..., Iterable[bytes]], client: Client, limit: str, *,
         key: Option[Key | None] = None, plan: Option[str | None] = None, cost: Option[int | None] = None,
         quota: Option[Quota | None] = None, skip: Option[bool] = False, fallback: Fallback = "local",
-        on_error: Callable[[Exception], object] | None = None,
+        on_error: Callable[[Exception], object] | None = None, address: Option[str | None] = None,
+        plain_key: bool = False,
     ) -> None:
-        if any(map(iscoroutinefunction, (client.take, key, plan, cost, quota, skip, on_error))):
+        if any(map(iscoroutinefunction, (client.take, key, plan, cost, quota, skip, on_error, address))):
             raise TypeError(NOT_ASYNC)
         self.app = app
-        options = {"key": key, "plan": plan, "cost": cost, "quota": quota, "skip": skip}
-        self._limiter = Limiter(client._take_or_probe, limit, options, fallback, on_error)
+        options = {
+            "key": key, "plan": plan, "cost": cost, "quota": quota, "skip": skip, "address": address,
+            "plain_key": plain_key,
+        }
+        self._limiter = Limiter(client._take_or_probe, sleep, limit, options, fallback, on_error)
 
     def __call__(self, environ: Environ, start_response: Callable[..., Any]) -> Iterable[bytes]:
         verdict = run(self._limiter.decide(read(environ)))
@@ -39,7 +44,7 @@ class WSGIMiddleware:
             start_response(f"{verdict.status} {HTTPStatus(verdict.status).phrase}", [*verdict.headers.items()])
             return [verdict.body]
         if verdict.drop_body:
-            return self._without_body(environ, start_response)
+            return self._without_body(environ, start_response, verdict)
         if verdict.delay:
             time.sleep(verdict.delay)
 
@@ -48,18 +53,38 @@ class WSGIMiddleware:
 
         return self.app(environ, start)
 
-    def _without_body(self, environ: Environ, start_response: Callable[..., Any]) -> Iterable[bytes]:
-        def start(status: str, headers: Headers, exc_info: Any = None) -> Callable[[bytes], None]:
-            start_response(status, [header for header in headers if header[0].lower() != "content-length"], exc_info)
-            return lambda data: None
+    def _without_body(self, environ: Environ, start_response: Callable[..., Any], verdict: Verdict) -> Iterable[bytes]:
+        code, size, free = 0, 0, False
+        sent: Headers = []
 
-        body = self.app(environ, start)
+        def start(status: str, headers: Headers, exc_info: Any = None) -> Callable[[bytes], None]:
+            nonlocal code, sent
+            code, sent = int(status[:3]), headers
+            start_response(status, [header for header in headers if header[0].lower() != "content-length"], exc_info)
+            return count
+
+        def count(data: bytes) -> None:
+            nonlocal size
+            size += len(data)
+
         try:
-            next(filter(None, body), None)  # a generator may start its response as late as its first chunk
+            body = self.app(environ, start)
+            try:
+                for chunk in filter(None, body):  # a generator may start its response as late as its first chunk
+                    count(chunk)
+                    if not is_free(code, sent, size) or size > MAX_BODY:
+                        break
+            finally:
+                if hasattr(body, "close"):
+                    body.close()
+            free = is_free(code, sent, size)
         finally:
-            if hasattr(body, "close"):
-                body.close()
+            verdict.settle(free)
         return [b""]  # hypercorn starts a response only at its first chunk
+
+
+def sleep(seconds: float) -> None:
+    time.sleep(seconds)  # looked up now, because gevent replaces it
 
 
 def read(environ: Environ) -> Request:
@@ -74,6 +99,7 @@ def read(environ: Environ) -> Request:
     return Request(
         environ, environ["REQUEST_METHOD"], path, environ.get("QUERY_STRING", ""),
         environ.get("REMOTE_ADDR"), header,
+        lambda: [(name[5:].lower(), str(value)) for name, value in environ.items() if name.startswith("HTTP_")],
     )
 
 
