@@ -3,6 +3,7 @@ export type { Take, WaitOptions } from "./client.js";
 export type { Decision, Decisions, State } from "./decision.js";
 export { DeadlineError, InvalidError, JatahError, type Problem, UnavailableError } from "./errors.js";
 export { addressKey } from "./middleware/address.js";
+export { hashed } from "./middleware/credentials.js";
 export { type ExpressRequest, type ExpressResponse, limitExpress } from "./middleware/express.js";
 export { limitFetch } from "./middleware/fetch.js";
 export type { Fallback, MiddlewareOptions, PerRequest } from "./middleware/gate.js";

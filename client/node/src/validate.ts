@@ -38,6 +38,7 @@ export interface TakeBody {
   rates?: string[];
   burst?: number;
   path?: string;
+  preflight?: true;
 }
 
 export const MAX_KEY_BYTES = 1024;

@@ -151,17 +151,32 @@ test("the next waiter inherits the booking of one who gives up", async (t) => {
   assert.equal(node.requests.length, 1);
 });
 
+const answerPreflight = () => new Response(null, { headers: { "Access-Control-Allow-Methods": "POST" } });
+
 test("limitFetch bounds the preflights of each address", async (t) => {
   t.mock.method(performance, "now", () => 0);
   t.mock.method(Date, "now", () => 0);
   const options = { limit: "api", address: (r) => r.headers.get("x-real-ip"), key: (r) => r.headers.get("x-account") };
-  const handler = limitFetch(connect([{ address: "127.0.0.1:1" }]), options, () => new Response());
+  const handler = limitFetch(connect([{ address: "127.0.0.1:1" }]), options, answerPreflight);
   const preflight = async (address) => {
     const headers = { "x-real-ip": address, origin: "https://shop.example", "access-control-request-method": "POST" };
     return (await handler(new Request("http://api.example/", { method: "OPTIONS", headers }))).status;
   };
-  const flood = await Promise.all(times(101, () => preflight("192.0.2.6")));
+  const flood = [];
+  while (flood.length < 101) flood.push(await preflight("192.0.2.6"));
   assert.deepEqual([flood[99], flood[100], await preflight("192.0.2.1")], [200, 429, 200]);
+});
+
+test("a preflight that Next.js middleware passes on counts only if the limit is by address", async (t) => {
+  const headers = { origin: "https://shop.example", "access-control-request-method": "POST" };
+  for (const passOn of [() => {}, () => new Response(null, { headers: { "x-middleware-next": "1" } })]) {
+    for (const [key, takes] of [[undefined, 3], ["ada", 0]]) {
+      const node = await fakeNode(t);
+      const handler = limitFetch(connect([node]), { limit: "api", address: () => "192.0.2.1", key }, passOn);
+      for (let i = 0; i < 3; i++) await handler(new Request("http://api.example/", { method: "OPTIONS", headers }));
+      assert.equal(node.requests.length, takes);
+    }
+  }
 });
 
 test("unknown options are errors", async () => {
@@ -196,7 +211,7 @@ test("an idempotency key is an error, because a retry would count twice", async 
 test("a free preflight loses its body, however the handler writes it", async (t) => {
   const middleware = limitExpress(connect([{ address: "127.0.0.1:1" }]), { limit: "api" });
   const address = await listen(t, (request, response) => {
-    Object.assign(request, { originalUrl: request.url, get: (name) => request.headers[name] });
+    Object.assign(request, { originalUrl: request.url, baseUrl: "", path: "/", get: (name) => request.headers[name] });
     middleware(request, response, () => {
       response.writeHead(200, { "Content-Length": 6, "Access-Control-Allow-Origin": "*" }).write("sec");
       response.end("ret");

@@ -2,6 +2,7 @@ import type { BaseClient } from "../client.js";
 import { addressKey } from "./address.js";
 import { Gate, type MiddlewareOptions } from "./gate.js";
 import { setHeaders } from "./headers.js";
+import { isFree } from "./preflights.js";
 import type { Verdict } from "./verdict.js";
 import type { Visit } from "./visit.js";
 
@@ -12,6 +13,7 @@ export interface ExpressRequest {
   originalUrl: string;
   baseUrl: string;
   path: string;
+  headers?: object;
   socket?: {
     destroyed: boolean;
     localAddress?: string | undefined;
@@ -56,6 +58,7 @@ function visitOf(request: ExpressRequest): Visit {
     path: slashAdded ? baseUrl : baseUrl + path, // not originalUrl, because a middleware may have rewritten the URL
     query: originalUrl.slice(received.length),
     header: (name) => request.get(name),
+    headers: () => Object.entries(request.headers ?? {}),
     lostAddress: () => lostAddress(request),
   };
 }
@@ -73,7 +76,7 @@ function apply(verdict: Verdict, crossOrigin: boolean, response: ExpressResponse
     set: (name, value) => response.setHeader(name, value),
     delete: (name) => response.removeHeader(name),
   });
-  if (verdict.bodyless) dropBody(response);
+  if (verdict.settle) dropBody(response, verdict.settle);
   if (verdict.denial) {
     response.statusCode = verdict.denial.status;
     response.setHeader("Content-Length", String(Buffer.byteLength(verdict.denial.body)));
@@ -83,13 +86,30 @@ function apply(verdict: Verdict, crossOrigin: boolean, response: ExpressResponse
 
 type Method = (...args: unknown[]) => unknown;
 
-/** Makes a response ignore what is written to its body. */
-function dropBody(response: ExpressResponse): void {
-  const raw = response as unknown as Record<"writeHead" | "write" | "end" | "setHeader", Method>;
+/** Makes the response to a preflight ignore what is written to its body, and settles it when it ends. */
+function dropBody(response: ExpressResponse, settle: (free: boolean) => void): void {
+  const raw = response as unknown as Record<"writeHead" | "write" | "end" | "setHeader" | "once", Method>;
+  let bytes = 0;
+  let settled = false;
+  const count = ([chunk]: unknown[]) => {
+    if (typeof chunk === "string" || chunk instanceof Uint8Array) bytes += Buffer.byteLength(chunk);
+  };
+  const finish = (free: boolean) => {
+    if (!settled) settle(free);
+    settled = true;
+  };
+  raw.once("close", () => finish(false)); // after a hang-up, the handler may never end the response
   const { writeHead, write, end } = raw;
   const callbacks = (args: unknown[]) => args.filter((arg) => typeof arg === "function");
-  raw.write = (...args) => write.call(raw, "", ...callbacks(args));
-  raw.end = (...args) => end.call(raw, "", ...callbacks(args));
+  raw.write = (...args) => {
+    count(args);
+    return write.call(raw, "", ...callbacks(args));
+  };
+  raw.end = (...args) => {
+    count(args);
+    finish(isFree(response.statusCode, (name) => response.getHeader(name), bytes));
+    return end.call(raw, "", ...callbacks(args));
+  };
   raw.writeHead = (status, ...args) => {
     // Headers that are passed here would override the length. They are an object, or names and values in turn.
     const given = args.find((arg) => typeof arg === "object") ?? {};

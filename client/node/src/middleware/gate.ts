@@ -1,14 +1,19 @@
 import type { BaseClient } from "../client.js";
 import { sleep } from "../clock.js";
 import type { Reply } from "../decision.js";
-import { InvalidError, PROBLEM, UnavailableError } from "../errors.js";
+import { InvalidError, JatahError, PROBLEM, UnavailableError } from "../errors.js";
 import { performance } from "../timers.js";
-import { checkKey, checkOptions, type Key, type Quota, takeBody, type TakeBody } from "../validate.js";
+import { checkKey, checkOptions, type Key, type Quota, takeBody, type TakeBody, type Usage } from "../validate.js";
 import { Buckets } from "./buckets.js";
+import { checkCredentials } from "./credentials.js";
 import { Denials } from "./denials.js";
 import { LocalFallback, warning } from "./fallback.js";
 import { shortened } from "./key.js";
-import { badKey, limited, limitedLocally, misconfigured, unavailable, type Verdict } from "./verdict.js";
+import { Preflights } from "./preflights.js";
+import { HIDDEN_CLIENTS, hidesClient } from "./proxies.js";
+import {
+  badKey, limited, limitedLocally, misconfigured, unavailable, untrustedProxy, type Verdict,
+} from "./verdict.js";
 import { isPreflight, pricedPath, type Visit } from "./visit.js";
 
 type Optional<T> = T | null | undefined;
@@ -27,6 +32,8 @@ export interface MiddlewareOptions<Req> {
    * of several parts gets a 400.
    */
   key?: PerRequest<Req, Key>;
+  /** Allows a key that the request has as a credential. Otherwise that gets a 500, unless the key is `hashed`. */
+  plainKey?: boolean;
   /** An unknown plan is reported, and gets the limit's default quota. */
   plan?: PerRequest<Req, string>;
   /** The number of tokens. Without it, the node prices the path by the limit's costs. */
@@ -44,7 +51,7 @@ export interface MiddlewareOptions<Req> {
   onError?: (error: unknown, request: Req) => void;
 }
 
-const OPTIONS = ["limit", "key", "plan", "cost", "quota", "skip", "fallback", "onError"];
+const OPTIONS = ["limit", "key", "plainKey", "plan", "cost", "quota", "skip", "fallback", "onError"];
 // The bound on the free preflights of one visitor, as in the embedded middleware.
 const PREFLIGHT_RULE = [{ burst: 100, per_second: 50 }];
 const LOG_INTERVAL_MS = 10_000;
@@ -58,22 +65,23 @@ export class Gate<Req> {
   /** Is undefined under "deny". */
   readonly #fallback: LocalFallback | undefined;
   readonly #onError: (error: unknown, request: Req) => void;
-  readonly #preflights = new Buckets();
+  readonly #preflightBound = new Buckets();
+  readonly #preflights = new Preflights();
   readonly #denials = new Denials();
+  #reportedProxy = false;
 
   /** address returns the key of a request's address. Wrong options throw here. */
   constructor(name: string, client: BaseClient, options: MiddlewareOptions<Req>, address: (request: Req) => string) {
     // Not instanceof, because the client may come from the copy of this package in another bundle.
     if (typeof client?.takeJSON !== "function") throw new TypeError(`${name} needs a Client as its first argument`);
     checkOptions(name, options, OPTIONS);
-    const key = options.key ?? address;
-    const { limit, plan, cost, quota, skip, fallback = "local", onError = throttledLog() } = options;
+    const { limit, key, plan, cost, quota, skip, fallback = "local", onError = throttledLog() } = options;
     if (typeof onError !== "function") throw new TypeError("onError must be a function");
     if (fallback !== "local" && fallback !== "deny") throw new TypeError('fallback must be "local" or "deny"');
     checkSkip(constant(skip));
     takeBody(limit, constant(key) ?? "any", { plan: constant(plan), cost: constant(cost), quota: constant(quota) });
     this.#client = client;
-    this.#options = { ...options, key };
+    this.#options = { ...options };
     this.#address = address;
     this.#fallback = fallback === "local" ? new LocalFallback() : undefined;
     this.#onError = onError;
@@ -81,46 +89,68 @@ export class Gate<Req> {
 
   /** Never fails. A hang-up does not cancel the take, or a visitor could select the fallback with it. */
   async decide(request: Req, visit: Visit): Promise<Verdict> {
-    const { limit, key, plan, cost, quota, skip } = this.#options;
-    const accept = visit.header("accept") ?? "";
-
-    // 1. Read the request. The key comes first, because plan, cost and quota may rely on a known visitor.
-    let id, usage;
+    const { key, plainKey, plan, cost, quota, skip } = this.#options;
+    let address: string | undefined; // if the request is counted by it
+    let verdict: Verdict;
     try {
       if (skip !== undefined && checkSkip(await valueFor(request, skip))) return {};
       // This holds with any key, because a key function may read the address too.
       if (visit.lostAddress()) throw new InvalidError("the visitor hung up before its address was read", KEY_PROBLEM);
-      if (isPreflight(visit)) return this.#preflight(request, accept);
-      id = checkKey(await shortened(await valueFor(request, key)));
-      usage = {
-        plan: (await valueFor(request, plan)) ?? undefined,
-        cost: (await valueFor(request, cost)) ?? undefined,
-        quota: (await valueFor(request, quota)) ?? undefined,
-      };
+      if (isPreflight(visit)) {
+        address = this.#address(request);
+        verdict = await this.#preflight(address, request, visit);
+      } else {
+        // The key comes first, because plan, cost and quota may rely on a known visitor.
+        if (key == null) address = this.#address(request);
+        const id = address ?? checkKey(await shortened(await valueFor(request, key)));
+        if (!address && !plainKey) checkCredentials(id, visit);
+        const usage = {
+          plan: (await valueFor(request, plan)) ?? undefined,
+          cost: (await valueFor(request, cost)) ?? undefined,
+          quota: (await valueFor(request, quota)) ?? undefined,
+        };
+        const takeOf = (withPlan: boolean) => this.#takeOf(id, withPlan ? usage : { ...usage, plan: undefined }, visit);
+        verdict = await this.#decideTake(takeOf, request, visit);
+      }
     } catch (error) {
       this.#report(error, request);
       return isBadKey(error) ? badKey() : misconfigured();
     }
+    return address ? this.#checkProxy(verdict, address, request, visit) : verdict;
+  }
 
-    // 2. Get a decision. An unknown plan gets the default quota, so that a new plan's customers are not locked out.
+  /** Reports the first request that is counted by the address of a proxy, and turns each such 429 into an error. */
+  #checkProxy(verdict: Verdict, address: string, request: Req, visit: Visit): Verdict {
+    const tooMany = verdict.denial?.status === 429 && !verdict.headers?.["Jatah-Blocked"];
+    if ((this.#reportedProxy && !tooMany) || !hidesClient(address, visit)) return verdict;
+    this.#reportedProxy = true;
+    this.#report(new JatahError(HIDDEN_CLIENTS), request);
+    return tooMany ? untrustedProxy(HIDDEN_CLIENTS) : verdict;
+  }
+
+  #takeOf(key: Key, usage: Usage, visit: Visit): TakeBody {
+    const take = takeBody(this.#options.limit, key, usage);
+    if (take.cost === undefined) take.path = pricedPath(visit);
+    return take;
+  }
+
+  /** Never fails. An unknown plan gets the default quota, so that a new plan's customers are not locked out. */
+  async #decideTake(takeOf: (withPlan: boolean) => TakeBody, request: Req, visit: Visit): Promise<Verdict> {
+    const accept = visit.header("accept") ?? "";
     let requested: TakeBody | undefined;
     let reply: Reply;
-    for (;;) {
+    for (let withPlan = true; ; withPlan = false) {
       try {
-        const take = takeBody(limit, id, usage);
-        if (take.cost === undefined) take.path = pricedPath(visit);
+        const take = takeOf(withPlan);
         requested ??= take;
         reply = await this.#take(take, requested);
         break;
       } catch (error) {
         const unknownPlan = error instanceof InvalidError && error.problem.type === PROBLEM + "unknown-plan";
-        if (!unknownPlan || usage.plan === undefined) return this.#undecided(error, requested, request, accept);
+        if (!unknownPlan || !withPlan) return this.#undecided(error, requested, request, accept);
         this.#report(error, request);
-        usage.plan = undefined;
       }
     }
-
-    // 3. Apply it.
     if (reply.allowed) {
       if (reply.delay_ms) await sleep(reply.delay_ms);
       return { headers: reply.headers };
@@ -128,7 +158,7 @@ export class Gate<Req> {
     if (reply.source === "deny" || reply.empty_share) {
       return unavailable(reply.retry_after_ms || undefined, reply.headers);
     }
-    return limited(limit, reply, accept);
+    return limited(this.#options.limit, reply, accept);
   }
 
   /** Sends a take, which differs from the requested one if that named an unknown plan. */
@@ -136,23 +166,31 @@ export class Gate<Req> {
     const json = JSON.stringify(take);
     const remembered = this.#denials.get(json);
     if (remembered) return remembered;
-    const learn = (reply: Reply) => this.#fallback?.learn(requested, reply, take !== requested);
+    const fallback = take.preflight ? undefined : this.#fallback; // the node may adjust a preflight's quota and cost
+    const learn = (reply: Reply) => fallback?.learn(requested, reply, take !== requested);
     const reply = await this.#client.takeJSON(json, learn);
     learn(reply);
     if (!reply.allowed && reply.source !== "deny") this.#denials.add(json, reply);
     return reply;
   }
 
-  /** A preflight carries no credentials, so it spends no quota. A local bound keeps it from being free without end. */
-  #preflight(request: Req, accept: string): Verdict {
-    const waitMs = this.#preflights.take(this.#address(request), PREFLIGHT_RULE);
-    return waitMs > 0 ? limitedLocally([], { cost: 0, waitMs }, accept) : { bodyless: true };
+  /** Calls none of the functions among the options, because they may rely on a known visitor. */
+  async #preflight(address: string, request: Req, visit: Visit): Promise<Verdict> {
+    const waitMs = this.#preflightBound.take(address, PREFLIGHT_RULE); // nothing is free without bound
+    if (waitMs > 0) return limitedLocally([], { cost: 0, waitMs }, visit.header("accept") ?? "");
+    const { plan, cost, quota } = this.#options;
+    const usage = { plan: constant(plan), cost: constant(cost), quota: constant(quota) };
+    const own: TakeBody = { ...this.#takeOf(["preflight", address], usage, visit), preflight: true };
+    const pay = (take: TakeBody) =>
+      this.#decideTake((withPlan) => (withPlan ? take : { ...take, plan: undefined }), request, visit);
+    return this.#preflights.admit(address, own, pay);
   }
 
   /** Reports a failed take, and lets the fallback decide it unless the take itself was wrong. */
   #undecided(error: unknown, take: TakeBody | undefined, request: Req, accept: string): Verdict {
     if (!(error instanceof UnavailableError) || !take) {
       this.#report(error, request);
+      if (take?.preflight) return {}; // the request that follows shows a wrong setting, and an older node rejects these
       return isBadKey(error) ? badKey() : misconfigured();
     }
     const decision = this.#fallback?.decide(take, !error.mustDeny);
@@ -198,7 +236,7 @@ function throttledLog(): (error: unknown) => void {
     const kind = isBadKey(error) ? "key" : error instanceof UnavailableError ? "unavailable" : "other";
     if (performance.now() < nextAt[kind]) return;
     nextAt[kind] = performance.now() + LOG_INTERVAL_MS;
-    const isOurs = error instanceof InvalidError || error instanceof UnavailableError;
+    const isOurs = error instanceof JatahError;
     console.error("jatah:", isOurs ? String(error) : error); // the application's own errors keep their stack trace
   };
 }

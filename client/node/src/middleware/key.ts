@@ -8,12 +8,11 @@ export function shortened(key: Key | null | undefined): Key | null | undefined |
   const part: unknown = Array.isArray(key) && key.length === 1 ? key[0] : key;
   // A UTF-16 unit takes at most 3 bytes, so most keys need not be encoded.
   if (typeof part !== "string" || part.length < MAX_KEY_BYTES / 4 || LONE_SURROGATE.test(part)) return key;
-  const bytes = new TextEncoder().encode(part);
-  return bytes.length > MAX_KEY_BYTES ? digestKey(bytes) : key;
+  return new TextEncoder().encode(part).length > MAX_KEY_BYTES ? digest(part).then((hex) => ["sha256", hex]) : key;
 }
 
-/** Uses Web Crypto, because edge runtimes lack Node's own module. */
-async function digestKey(bytes: BufferSource): Promise<Key> {
-  const digest = new Uint8Array(await crypto.subtle.digest("SHA-256", bytes));
-  return ["sha256", Array.from(digest, (byte) => byte.toString(16).padStart(2, "0")).join("")];
+/** Returns the SHA-256 in hexadecimal. It uses Web Crypto, because edge runtimes lack Node's own module. */
+export async function digest(text: string): Promise<string> {
+  const sum = new Uint8Array(await crypto.subtle.digest("SHA-256", new TextEncoder().encode(text)));
+  return Array.from(sum, (byte) => byte.toString(16).padStart(2, "0")).join("");
 }

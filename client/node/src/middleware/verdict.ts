@@ -8,8 +8,11 @@ export interface Verdict {
   headers?: HeaderValues;
   /** The response to send instead of calling the handler. */
   denial?: { status: number; body: string };
-  /** Drop the body of the handler's response, so that a forged preflight gets no content for free. */
-  bodyless?: boolean;
+  /**
+   * Is set for a preflight, and must be told once whether its response was free. Drop the body of that response, so
+   * that a forged preflight gets no content.
+   */
+  settle?: (free: boolean) => void;
 }
 
 const PROBLEMS = {
@@ -25,6 +28,10 @@ export function badKey(): Verdict {
 
 export function misconfigured(): Verdict {
   return problem(500, "The limiter is misconfigured.");
+}
+
+export function untrustedProxy(cause: string): Verdict {
+  return problem(500, `The server is misconfigured: ${cause}.`, {}, { type: PROBLEM + "untrusted-proxy" });
 }
 
 export function unavailable(waitMs = 1000, headers: HeaderValues = {}): Verdict {
