@@ -71,10 +71,19 @@ var scenarios = []scenario{
 	{name: "quota", run: quota},
 	{name: "paths", run: paths},
 	{name: "odd path elements", run: oddElements},
-	{name: "preflights", run: preflights},
 	{name: "two limits", run: twoLimits},
 	{name: "remembered denials", run: rememberedDenials},
 	{name: "hang-up", run: hangUp},
+
+	// preflights_test.go
+	{name: "preflights", run: preflights},
+	{name: "forged preflights", run: forgedPreflights},
+	{name: "paid preflight", run: paidPreflight},
+
+	// settings_test.go
+	{name: "hidden visitors", run: hiddenVisitors},
+	{name: "address option", run: addressOption, only: []string{"go", "python-sync", "python-async"}},
+	{name: "credentials", run: credentials},
 
 	// hosts_test.go
 	{name: "blocked visitor hangs up", run: blockedVisitorHangsUp},
