@@ -50,6 +50,9 @@ type Config struct {
 	Logger *slog.Logger
 }
 
+// IPv6Prefix returns the number of leading bits of an IPv6 address that form its key.
+func (r *Resolver) IPv6Prefix() int { return r.bits }
+
 // TrustsAny reports whether any proxy is trusted.
 func (c Config) TrustsAny() bool { return c.TrustUnix || c.Hops > 0 || len(c.TrustedProxies) > 0 }
 

@@ -3,6 +3,8 @@ package keys
 
 import (
 	"encoding/binary"
+	"iter"
+	"slices"
 	"strings"
 )
 
@@ -39,22 +41,34 @@ func Split(key string) []string {
 
 // SplitPrefix returns the parts that [Prefix] has joined. ok is false for any other text.
 func SplitPrefix(prefix string) (parts []string, ok bool) {
-	rest, joined := strings.CutPrefix(prefix, "\x00")
-	if !joined {
+	if !IsJoined(prefix) {
 		return nil, false
 	}
-	for rest != "" {
-		head := rest[:min(len(rest), binary.MaxVarintLen16)]
-		length, lengthBytes := binary.Uvarint([]byte(head))
-		if lengthBytes <= 0 || length > uint64(len(rest)-lengthBytes) {
-			return nil, false
-		}
-		rest = rest[lengthBytes:]
-		parts = append(parts, rest[:length])
-		rest = rest[length:]
-	}
+	parts = slices.Collect(Parts(prefix))
 	if Prefix(parts...) != prefix { // Prefix writes each list in one way only
 		return nil, false
 	}
 	return parts, true
+}
+
+// IsJoined reports whether a key begins like a result of [Prefix].
+func IsJoined(key string) bool { return key != "" && key[0] == 0 }
+
+// Parts yields the parts of a joined key, up to the first that is malformed. Any other key has none.
+// It does not allocate, so a take may call it.
+func Parts(key string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		rest, joined := strings.CutPrefix(key, "\x00")
+		for joined && rest != "" {
+			length, lengthBytes := binary.Uvarint([]byte(rest[:min(len(rest), binary.MaxVarintLen64)]))
+			if lengthBytes <= 0 || length > uint64(len(rest)-lengthBytes) {
+				return
+			}
+			rest = rest[lengthBytes:]
+			if !yield(rest[:length]) {
+				return
+			}
+			rest = rest[length:]
+		}
+	}
 }

@@ -29,6 +29,7 @@ type activityRequest struct {
 	Limit  string   // "": all. Suggestions come from all limits in any case.
 	Keys   []string // the variants of one key; at least one
 	Prefix bool     // Keys are prefixes
+	Block  bool     // an address counts also as a part of a key
 }
 
 func (q *activityRequest) covers(limit, key string) bool {
@@ -84,10 +85,16 @@ func (x *Explainer) handleActivity(_ context.Context, _ string, request []byte) 
 	for _, key := range q.Keys {
 		texts = append(texts, lowerParts(key))
 	}
-	var a keyActivity
+	a := keyActivity{Addresses: q.Block && x.ownWidths(q.Limit).Widths != cidr.Widths{}}
 	consider := func(limit, key string) {
 		if limit == q.Limit && cidr.Parse(key).IsValid() {
 			a.Addresses = true
+		}
+		if q.Block && limit == q.Limit {
+			for part := range cidr.Parts(key) {
+				a.Addresses = true
+				a.Seen = a.Seen || q.covers(limit, part)
+			}
 		}
 		if q.covers(limit, key) {
 			a.Seen = true

@@ -55,7 +55,9 @@ func (x *Explainer) Baseline(ctx context.Context, limit string, target spec.Over
 		b.recent.Seen = len(x.scanner.ScanAll(ctx, keylist.ScanRequest{Limit: limit, Prefix: name, Count: 1}).Keys) > 0
 	}
 	if !b.recent.Seen {
-		b.recent = x.collectActivity(ctx, activityRequest{Limit: limit, Keys: []string{name}, Prefix: b.key == nil})
+		b.recent = x.collectActivity(ctx, activityRequest{
+			Limit: limit, Keys: []string{name}, Prefix: b.key == nil, Block: target.Block && b.key != nil,
+		})
 	}
 	return b
 }
@@ -207,8 +209,8 @@ func (b *Baseline) warnNoAddresses(ctx context.Context, t *text) {
 	defer cancel()
 	name := b.limit.Current().Name
 	if len(b.explainer.scanner.ScanAll(ctx, keylist.ScanRequest{Limit: name, Address: true, Count: 1}).Keys) == 0 {
-		t.addf("No key that is an address was found under %s, so the network may cover nothing. It covers neither "+
-			`keys of several parts nor those that begin with "claimed:".`, name)
+		t.addf("No key that is an address was found under %s, so the network may cover nothing. Only a block covers "+
+			`keys of several parts, and nothing covers those that begin with "claimed:".`, name)
 	}
 }
 

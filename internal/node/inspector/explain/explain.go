@@ -60,6 +60,7 @@ func New(c *core.Node, m *members.Directory, s *keylist.Scanner, o *overrides.Li
 	c.Topics.Handle(denialsTopic, x.handleDenials)
 	c.Topics.Handle(adoptTopic, x.adoptDenials)
 	c.Topics.Handle(activityTopic, x.handleActivity)
+	c.Topics.Handle(widthsTopic, x.handleWidths)
 	return x
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/lib/cidr"
 )
 
 // domain has the rules of one domain.
@@ -184,7 +185,7 @@ func keyOf(parts []string) string {
 	case key == "":
 		return jatah.KeyPrefix("")
 	case len(key) > jatah.MaxKey:
-		return jatah.KeyPrefix("sha256:" + hashOf(key))
+		return jatah.KeyPrefix(append([]string{"sha256:" + hashOf(key)}, cidr.Kept(key)...)...)
 	}
 	return key
 }
