@@ -90,6 +90,9 @@ func (s tcpSocket) TryWrite(b []byte) (written int) {
 	return written
 }
 
+// SyscallConn returns the socket.
+func (s tcpSocket) SyscallConn() (syscall.RawConn, error) { return s.raw, nil }
+
 // CloseWrite shuts down the writing side.
 func (s tcpSocket) CloseWrite() error { return s.Conn.(*net.TCPConn).CloseWrite() }
 
