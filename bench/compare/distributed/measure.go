@@ -26,7 +26,7 @@ const patience = 20 * time.Second
 func (t target) load(ctx context.Context, callers int, length time.Duration) (sum tally, err error) {
 	var stop atomic.Bool
 	var wg sync.WaitGroup
-	keys, seen := t.drawn(), make([]tally, callers)
+	key, seen := t.drawn(), make([]tally, callers)
 	before, errBefore := t.cpu()
 	start := time.Now()
 	for i := range seen {
@@ -36,7 +36,7 @@ func (t target) load(ctx context.Context, callers int, length time.Duration) (su
 				return s.decisions == 0 && ctx.Err() == nil && time.Since(start) < length+patience
 			}
 			for ; !stop.Load() || awaitsFirst(); s.calls++ {
-				if ok, err := t.take(ctx, keys[(997*i+s.calls)%len(keys)]); ok {
+				if ok, err := t.take(ctx, key(i, s.calls)); ok {
 					s.decisions++
 				} else {
 					s.err = cmp.Or(s.err, err)
@@ -49,6 +49,7 @@ func (t target) load(ctx context.Context, callers int, length time.Duration) (su
 	stop.Store(true)
 	wg.Wait()
 	sum.took = time.Since(start)
+	sleep(ctx, t.settle)
 	after, errAfter := t.cpu()
 	sum.cpu = after - before
 	for _, s := range seen {

@@ -38,8 +38,11 @@ func redisTargets(ctx context.Context, o report.Options, all *cleanup) ([]target
 	keys, err := firstKeys(ctx, nil)
 	setup := "; go-redis at its defaults, " + g.Note
 	return []target{
-		{redisRate, "GCRA in a script, Limiter.Allow" + setup, keys, gcra, g.Procs},
-		{"redis INCR+EXPIRE", "a fixed window of a second, in a transaction" + setup, keys, window, g.Procs},
+		{name: redisRate, note: "GCRA in a script, Limiter.Allow" + setup, keys: keys, take: gcra, procs: g.Procs},
+		{
+			name: "redis INCR+EXPIRE", note: "a fixed window of a second, in a transaction" + setup,
+			keys: keys, take: window, procs: g.Procs,
+		},
 	}, err
 }
 
