@@ -9,7 +9,6 @@ import (
 	"hash/maphash"
 	"log/slog"
 	"math"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +25,9 @@ const (
 	keyBytes   = 128
 )
 
+// maxAttrs is the most attributes that a record has.
+const maxAttrs = 11
+
 // Subject is a limit under one quota.
 type Subject struct {
 	Group            string // stands for Limit once the log is full; callers must not be able to invent groups
@@ -34,26 +36,29 @@ type Subject struct {
 	Override, DryRun bool
 }
 
-// recordID identifies a record.
-type recordID struct {
-	subject    unique.Handle[Subject]
-	key, cause string
-}
-
 // Sums are the numbers of a record, in the order of the names that New has received.
 type Sums [3]int64
 
-type record struct {
+// totals are what has been added to a record, and when.
+type totals struct {
 	sums        Sums
 	first, last clock.Instant
 }
 
-// add merges another record into r. The sums saturate, because callers choose the amounts.
-func (r *record) add(other *record) {
+// add merges other totals into t. The sums saturate, because callers choose the amounts.
+func (t *totals) add(other *totals) {
 	for i, n := range other.sums {
-		r.sums[i] += min(n, math.MaxInt64-max(0, r.sums[i]))
+		t.sums[i] += min(n, math.MaxInt64-max(0, t.sums[i]))
 	}
-	r.first, r.last = min(r.first, other.first), max(r.last, other.last)
+	t.first, t.last = min(t.first, other.first), max(t.last, other.last)
+}
+
+// A record is identified by its subject, its cause and its key.
+type record struct {
+	subject          unique.Handle[Subject]
+	cause            string
+	keyStart, keyEnd int32 // in table.keys
+	totals
 }
 
 // Log collects the records of one kind. It is safe for concurrent use.
@@ -70,50 +75,74 @@ type Log struct {
 type shard struct {
 	mu sync.Mutex
 	table
-	_ [32]byte // fills the cache line
+	_ [48]byte // fills the second cache line
 }
 
+// table holds the records of a shard in three flat blocks. A map from keys to records would cost two allocations for
+// each key and minute, which is more than the take itself costs.
 type table struct {
-	records map[recordID]*record
-	others  map[string]*record // by Subject.Group
+	index   map[uint64]int32 // positions in records, by hash; after a collision, by the next free number
+	records []record
+	keys    []byte
+	others  map[string]*totals // by Subject.Group
 	size    int64              // in the unit of MaxRecords
+}
+
+func (t *table) keyOf(r *record) []byte { return t.keys[r.keyStart:r.keyEnd] }
+
+// successor returns an empty table with room for as much as t holds, because one minute is much like the next.
+func (t *table) successor() table {
+	n := len(t.records)
+	return table{index: make(map[uint64]int32, n), records: make([]record, 0, n), keys: make([]byte, 0, len(t.keys)),
+		others: map[string]*totals{}}
 }
 
 // New returns a Log whose records have a message, and up to three sums with the given names.
 func New(logger *slog.Logger, message string, names ...string) *Log {
-	return &Log{logger: logger, message: message, names: names, seed: maphash.MakeSeed()}
+	l := &Log{logger: logger, message: message, names: names, seed: maphash.MakeSeed()}
+	for i := range l.shards {
+		l.shards[i].table = l.shards[i].successor()
+	}
+	return l
 }
 
 // Add adds amounts to the record of a key. cause is that of a denial, or "". After Close, Add writes at once.
 func (l *Log) Add(subject unique.Handle[Subject], key, cause string, amounts Sums, now clock.Instant) {
-	s := &l.shards[maphash.String(l.seed, key)%uint64(len(l.shards))]
+	hash := maphash.String(l.seed, key) ^ maphash.Comparable(l.seed, subject) // a key has only few causes
+	s := &l.shards[hash%uint64(len(l.shards))]
 	s.mu.Lock()
-	r := s.records[recordID{subject, key, cause}]
-	if r == nil {
-		r = l.open(&s.table, subject, key, cause, now)
-	}
-	r.add(&record{amounts, now, now})
+	l.totalsOf(&s.table, hash, subject, key, cause, now).add(&totals{amounts, now, now})
 	s.mu.Unlock()
 	if l.closed.Load() {
 		l.Flush(math.MaxInt64)
 	}
 }
 
-// open returns a new record, or that of the group if the log is full.
-func (l *Log) open(t *table, subject unique.Handle[Subject], key, cause string, now clock.Instant) *record {
-	if t.records == nil {
-		t.records, t.others = map[recordID]*record{}, map[string]*record{}
+// totalsOf finds or adds a record, and returns its totals. If the log is full, it returns those of the group instead.
+func (l *Log) totalsOf(
+	t *table, hash uint64, subject unique.Handle[Subject], key, cause string, now clock.Instant,
+) *totals {
+	for ; ; hash++ {
+		i, taken := t.index[hash]
+		if !taken {
+			break
+		}
+		if r := &t.records[i]; r.subject == subject && r.cause == cause && string(t.keyOf(r)) == key {
+			return &r.totals
+		}
 	}
 	if size := int64(1 + len(key)/keyBytes); l.size.Load()+size <= MaxRecords {
 		l.size.Add(size)
 		t.size += size
-		r := &record{first: now}
-		t.records[recordID{subject, strings.Clone(key), cause}] = r // the key may be part of a large request
-		return r
+		i, start := len(t.records), len(t.keys)
+		t.index[hash] = int32(i)
+		t.keys = append(t.keys, key...)
+		t.records = append(t.records, record{subject, cause, int32(start), int32(len(t.keys)), totals{first: now}})
+		return &t.records[i].totals
 	}
 	group := subject.Value().Group
 	if t.others[group] == nil {
-		t.others[group] = &record{first: now}
+		t.others[group] = &totals{first: now}
 	}
 	return t.others[group]
 }
@@ -125,14 +154,15 @@ func (l *Log) Flush(latest clock.Instant) {
 	for i := range l.shards { // all shards first, because writing takes time
 		s := &l.shards[i]
 		s.mu.Lock()
-		tables[i], s.table = s.table, table{}
+		tables[i], s.table = s.table, s.successor()
 		s.mu.Unlock()
 		l.size.Add(-tables[i].size)
 	}
-	others := map[string]*record{}
+	others := map[string]*totals{}
 	for _, t := range tables {
-		for id, r := range t.records {
-			l.write(id.attrs(), r, latest)
+		for i := range t.records {
+			r := &t.records[i]
+			l.write(r.attrs(string(t.keyOf(r))), &r.totals, latest)
 		}
 		for group, r := range t.others {
 			if sum := others[group]; sum != nil {
@@ -152,7 +182,7 @@ func (l *Log) Close() {
 	l.Flush(math.MaxInt64)
 }
 
-func (l *Log) write(attrs []slog.Attr, r *record, latest clock.Instant) {
+func (l *Log) write(attrs []slog.Attr, r *totals, latest clock.Instant) {
 	for i, name := range l.names {
 		attrs = append(attrs, slog.Int64(name, r.sums[i]))
 	}
@@ -162,12 +192,12 @@ func (l *Log) write(attrs []slog.Attr, r *record, latest clock.Instant) {
 }
 
 // attrs describes the key and its quota. The key is whole, and the handlers of slog escape it.
-func (id recordID) attrs() []slog.Attr {
-	s, key := id.subject.Value(), slog.String("key", id.key)
-	if parts := keys.Split(id.key); len(parts) > 1 {
+func (r *record) attrs(name string) []slog.Attr {
+	s, key := r.subject.Value(), slog.String("key", name)
+	if parts := keys.Split(name); len(parts) > 1 {
 		key = slog.Any("key", parts)
 	}
-	attrs := []slog.Attr{slog.String("limit", s.Limit), key, slog.String("quota", s.Quota)}
+	attrs := append(make([]slog.Attr, 0, maxAttrs), slog.String("limit", s.Limit), key, slog.String("quota", s.Quota))
 	if s.Plan != "" {
 		attrs = append(attrs, slog.String("plan", s.Plan))
 	}
@@ -177,8 +207,8 @@ func (id recordID) attrs() []slog.Attr {
 	if s.DryRun {
 		attrs = append(attrs, slog.Bool("dry_run", true))
 	}
-	if id.cause != "" {
-		attrs = append(attrs, slog.String("cause", id.cause))
+	if r.cause != "" {
+		attrs = append(attrs, slog.String("cause", r.cause))
 	}
 	return attrs
 }
