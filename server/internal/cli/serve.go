@@ -61,6 +61,9 @@ func serve(ctx context.Context, path string, flags settings, envoy daemon.NewEnv
 	if err != nil {
 		return err
 	}
+	if logsKeys := cfg.Node.LogDenials || cfg.Node.LogUsage; logsKeys && !log.Enabled(ctx, slog.LevelInfo) {
+		return usagef("log_denials and log_usage write at the level info, which --log-level hides; use --log-level info")
+	}
 	return daemon.Run(ctx, daemon.Options{
 		Sources: sources, Config: cfg, Hangup: hangup, Logger: log, Envoy: envoy,
 		Version: fmt.Sprintf("%.64s", version()), // other members accept at most 64 bytes
