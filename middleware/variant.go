@@ -40,7 +40,11 @@ type variants struct {
 }
 
 // choose makes a variant the current one.
-func (r *variants) choose(variant int) { *r = variants{ambiguities: r.ambiguities, current: variant} }
+func (r *variants) choose(variant int) {
+	r.current = variant
+	r.path.forgetIfVaries()
+	r.exemptPath.forgetIfVaries()
+}
 
 // next goes to the next variant. A new ambiguity gets a higher bit than all before it, so no variant is missed.
 func (r *variants) next() bool {
