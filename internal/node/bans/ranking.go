@@ -20,6 +20,7 @@ type ranking struct {
 type rankedEntry struct {
 	banEntry
 	key   banKey
+	hash  uint64
 	index int // in ranking.entries
 }
 

@@ -154,7 +154,7 @@ func TestAFloodOfKeysForgetsNoneThatIsBanned(t *testing.T) {
 	inShard := map[*banShard]int{}
 	for i := 0; len(banned) < 200; i++ {
 		key := fmt.Sprint("bad", i)
-		if s := all.shard(banKey{scopeR, key}); inShard[s] < 8 {
+		if s, _ := all.shard(banKey{scopeR, key}); inShard[s] < 8 {
 			inShard[s]++
 			for range 5 {
 				deny(all, clock.Instant(i), banKey{scopeR, key}, p)
@@ -198,7 +198,8 @@ func TestAFullTableEvictsTheLeastImportantKey(t *testing.T) {
 		table, want := newBanTable(capacity*banShards), map[banKey]*banEntry{}
 		var keys []banKey // of one shard
 		for i := 0; len(keys) < 3*capacity; i++ {
-			if k := (banKey{scopeR, fmt.Sprint(i)}); table.shard(k) == &table.shards[0] {
+			k := banKey{scopeR, fmt.Sprint(i)}
+			if s, _ := table.shard(k); s == &table.shards[0] {
 				keys = append(keys, k)
 			}
 		}
