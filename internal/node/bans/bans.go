@@ -3,9 +3,10 @@
 //  1. The node that has made a ban offers it to the distributor, which is the first stateful node that answers.
 //  2. The distributor sends one batch a second to all nodes, the longest bans first.
 //  3. The first node repeats its offer until it sees the ban in a batch, so the distributor may crash or drop bans.
+//  4. A node that starts later inherits the bans from one that has them.
 //
 // Delivery is best effort, because the limit holds without the ban. Messages carry durations, so clocks need not agree.
-// No goroutine or timer exists while there is nothing to send.
+// No goroutine or timer exists while there is nothing to send or to inherit.
 //
 // Store.mu comes before the lock of a shard, and neither is held during I/O. A request takes Store.mu only if it begins
 // a ban that is shared.
@@ -14,6 +15,7 @@ package bans
 import (
 	"context"
 	"hash/maphash"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,6 +32,7 @@ type Scope struct {
 
 // Store holds the bans of one node. It is safe for concurrent use.
 type Store struct {
+	id         uint64 // random, and not 0
 	topics     *fanout.Topics
 	alone      bool
 	inDryRun   func(limit string) bool
@@ -54,7 +57,7 @@ type Store struct {
 // nanoseconds, so that a ban and its limit agree on how much time has passed.
 func New(topics *fanout.Topics, alone bool, now func() clock.Instant, inDryRun func(limit string) bool) *Store {
 	s := &Store{
-		topics: topics, alone: alone, now: now, table: newBanTable(maxBans),
+		id: rand.Uint64() | 1, topics: topics, alone: alone, now: now, table: newBanTable(maxBans),
 		scopes: map[Scope]*Scope{}, lifts: recentLifts{seed: maphash.MakeSeed()},
 		adminCalls: make(chan struct{}, maxAdminCalls), inDryRun: inDryRun,
 	}
@@ -64,6 +67,7 @@ func New(topics *fanout.Topics, alone bool, now func() clock.Instant, inDryRun f
 	topics.Handle(offerTopic, s.serveEach(s.acceptOffer))
 	topics.Handle(batchTopic, s.serveEach(s.receive))
 	topics.Handle(adminTopic, s.serveAdmin)
+	topics.Handle(inheritTopic, s.serveInherit)
 	return s
 }
 
@@ -82,6 +86,9 @@ func (s *Store) Register(scope Scope) *Scope {
 	defer s.mu.Unlock()
 	if s.scopes[scope] == nil {
 		s.scopes[scope] = &scope
+		if !s.alone && !scope.DryRun && s.ctx.Err() == nil {
+			s.senders.Go(func() { s.inherit(&scope) })
+		}
 	}
 	return s.scopes[scope]
 }

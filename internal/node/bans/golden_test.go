@@ -31,4 +31,7 @@ func TestGoldenOfBans(t *testing.T) {
 	golden.Value(t, "batch-topics", []string{offerTopic, batchTopic})
 	ban := sharedBan{ID: banID{"login", "api", "k\xff"}, Left: 1, Wait: 2, Decay: 3, Level: 4, LiftID: 5}
 	golden.Value(t, "batch", batch{Bans: []sharedBan{ban}})
+	golden.Value(t, "inherit-topic", inheritTopic)
+	golden.Value(t, "inherit-request", inheritRequest{Rule: "login", Limit: "api", Donor: 1})
+	golden.Value(t, "inherit-response", inheritResponse{Store: 1, Count: 2, Bans: []sharedBan{ban}})
 }

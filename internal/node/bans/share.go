@@ -42,15 +42,19 @@ type sharedBan struct {
 func (s *Store) share(k banKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now, entry := s.now(), s.table.get(k)
-	if entry.until <= now {
-		return // lifted meanwhile
+	if b, _ := s.banOf(k); b.Left > 0 { // otherwise it was lifted meanwhile
+		s.enqueue(&s.offers, &b)
 	}
+}
+
+// banOf returns the ban of a key, and whether it must stay at this node. The caller holds s.mu.
+func (s *Store) banOf(k banKey) (b sharedBan, isLocal bool) {
+	now, entry := s.now(), s.table.get(k)
 	id := banID{k.scope.Rule, k.scope.Limit, strings.Clone(k.key)}
-	s.enqueue(&s.offers, &sharedBan{
+	return sharedBan{
 		ID: id, Left: entry.until.Sub(now), Wait: entry.admitsAt.Sub(now),
 		Decay: entry.decay, Level: entry.level, LiftID: s.lifts.last(now, id),
-	})
+	}, entry.local && !entry.received
 }
 
 // enqueue adds a ban to q, and makes sure that a goroutine sends it. The caller holds s.mu.
@@ -111,27 +115,32 @@ func (s *Store) broadcast(b batch) {
 	s.senders.Go(func() { s.topics.CallAll(s.ctx, batchTopic, wire.Marshal(&b)) })
 }
 
-// serveEach returns a handler that calls f, under s.mu, for each ban of a batch that was not lifted.
+// serveEach returns a handler that passes a batch to applyEach.
 func (s *Store) serveEach(f func(*sharedBan)) fanout.Handler {
 	return func(_ context.Context, _ string, request []byte) ([]byte, error) {
 		var all batch
 		if err := wire.Unmarshal(request, &all); err != nil {
 			return nil, err
 		}
-		for i := range all.Bans {
-			s.mu.Lock()
-			if b := &all.Bans[i]; b.Left > 0 && !s.lifts.cancels(s.now(), b) {
-				f(b)
-			}
-			s.mu.Unlock()
-		}
+		s.applyEach(all.Bans, f)
 		return nil, s.ctx.Err() // so that an offer to a closing node goes to the next one
+	}
+}
+
+// applyEach calls f, under s.mu, for each ban that has neither ended nor been lifted.
+func (s *Store) applyEach(all []sharedBan, f func(*sharedBan)) {
+	for i := range all {
+		s.mu.Lock()
+		if b := &all[i]; b.Left > 0 && !s.lifts.cancels(s.now(), b) {
+			f(b)
+		}
+		s.mu.Unlock()
 	}
 }
 
 func (s *Store) acceptOffer(b *sharedBan) { s.enqueue(&s.batches, b) }
 
-// receive applies a ban of the distributor's batch.
+// receive applies a ban of the distributor's batch, or an inherited one.
 func (s *Store) receive(b *sharedBan) {
 	now := s.now()
 	if own := s.offers.byID[b.ID]; own != nil && own.until().Add(-tolerance) <= later(now, b.Left) {

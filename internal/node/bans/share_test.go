@@ -19,7 +19,9 @@ var forAnHour = NewPolicy(1, time.Hour, time.Hour, time.Hour)
 func onlyMember() (*Store, *Scope) {
 	now := func() clock.Instant { return clock.At(time.Now()) }
 	s := New(fanout.New("n1", func() bool { return false }), false, now, func(string) bool { return false })
-	return s, s.Register(Scope{Rule: "login", Limit: "api"})
+	scope := &Scope{Rule: "login", Limit: "api"}
+	s.scopes[*scope] = scope // Register would look for a node to inherit from
+	return s, scope
 }
 
 // A bubble fails if a goroutine is left at its end.
@@ -29,9 +31,15 @@ func TestNoGoroutineIsLeftWhenIdleOrClosed(t *testing.T) {
 		s.Deny(scope, "eve", Denial{}, forAnHour)
 		time.Sleep(2 * sendInterval)
 	})
+	synctest.Test(t, func(*testing.T) {
+		s, _ := onlyMember()
+		s.Register(Scope{Rule: "new", Limit: "api"})
+		time.Sleep((inheritAttempts + 1) * sendInterval)
+	})
 	synctest.Test(t, func(t *testing.T) {
 		s, scope := onlyMember()
 		began := time.Now()
+		s.Register(Scope{Rule: "new", Limit: "api"})
 		s.Deny(scope, "eve", Denial{}, forAnHour)
 		synctest.Wait()
 		s.Close()
