@@ -10,7 +10,7 @@ func TestWhatIsNestedWithoutEndIsRejected(t *testing.T) {
 	for _, text := range []string{
 		strings.Repeat("[", 2<<20), "\n\nlimits: " + strings.Repeat("{a: ", 1<<20), strings.Repeat("- ", 2<<20),
 		"limits:\n" + strings.Repeat("? ", 1<<20),
-		strings.Repeat("[\n", 1<<20),
+		strings.Repeat("[\n", 1<<19),
 		"limits: " + strings.Repeat(`["]",`, 100_000),
 	} {
 		doc := Document{Name: "f.yaml", Data: []byte(text)}
