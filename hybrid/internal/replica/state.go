@@ -205,6 +205,7 @@ func (p progress) sendsAll() bool { return p <= blocked }
 type sender struct {
 	to       *stream  // the stream to the receiver; nil if nobody gets the records
 	progress progress // what the receiver still needs
+	staleEnd bool     // the last end marker is out of date, so the reply to it must not end sendingEnd
 	queued   bool     // the partition waits in the stream's queue for the next message
 	flight   *flight  // the message that awaits its reply, or nil; one at a time, so that records arrive in order
 	drops    []string // the tables (limits) whose records the receiver must delete before it gets further records
@@ -212,7 +213,10 @@ type sender struct {
 
 // resendEnd makes the receiver get another end marker, to tell it of a new history or of a new time at which records
 // were lost.
-func (s *sender) resendEnd() { s.progress = min(s.progress, sendingEnd) }
+func (s *sender) resendEnd() {
+	s.progress = min(s.progress, sendingEnd)
+	s.staleEnd = true
+}
 
 // acknowledge applies the receiver's reply to a section, which is this partition's part of a message.
 func (s *sender) acknowledge(sec section) {
@@ -220,6 +224,8 @@ func (s *sender) acknowledge(sec section) {
 	switch {
 	case sec.rejected:
 		s.progress = blocked
+	case sec.last && s.staleEnd:
+		s.progress = sendingEnd
 	case sec.last:
 		s.progress = sendingChanges
 	case s.progress == blocked:
