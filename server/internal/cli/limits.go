@@ -1,15 +1,12 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"text/tabwriter"
 
@@ -17,15 +14,12 @@ import (
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/web/bodies"
-	"github.com/jatah-io/jatah/server/internal/yamltree"
 )
-
-// maxDefinition bounds the file of one limit. The node's own bound is lower.
-const maxDefinition = 1 << 20
 
 const limitsHelp = `Shows the limits of a node, or changes a limit on all nodes.
 If a configuration file defines the limit, edit that file instead.
-If the code defines it, --put replaces that definition, and --remove brings it back.`
+If the code defines it, --put replaces that definition, and --remove brings it back.
+--put also restores the output of --json, without the limits that come from files and code.`
 
 type limitsFlags struct {
 	node        api
@@ -46,7 +40,7 @@ func limitsCommand() *cobra.Command {
 			case f.put != "" && f.remove != "":
 				return usagef("--put and --remove are both set: give one of them")
 			case f.put != "":
-				return f.putLimit(cmd.Context(), cmd.OutOrStdout())
+				return f.putFile(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 			case f.remove != "":
 				return f.removeLimit(cmd.Context(), cmd.OutOrStdout())
 			}
@@ -55,7 +49,7 @@ func limitsCommand() *cobra.Command {
 	}
 	f.node.register(cmd)
 	cmd.Flags().StringVar(&f.put, "put", "",
-		"define or change the limit in this YAML or JSON `file`; - is standard input")
+		"define or change the limit in this YAML or JSON `file`, or those that --json has printed; - is standard input")
 	cmd.Flags().StringVar(&f.remove, "remove", "", "remove the limit of this `name`")
 	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print the node's answer as JSON")
 	return cmd
@@ -79,60 +73,6 @@ func (f *limitsFlags) removeLimit(ctx context.Context, w io.Writer) error {
 		printChange(w, "removed", f.remove)
 	}
 	return nil
-}
-
-// readDefinition reads a limit as JSON, and its name.
-func readDefinition(file string) (body []byte, name string, err error) {
-	in := os.Stdin
-	if file != "-" {
-		if in, err = os.Open(file); err != nil {
-			return nil, "", err
-		}
-		defer in.Close()
-	}
-	data, err := io.ReadAll(io.LimitReader(in, maxDefinition+1))
-	switch {
-	case err != nil:
-		return nil, "", err
-	case len(data) > maxDefinition:
-		return nil, "", fmt.Errorf("%s is larger than 1 MiB: it must hold only one limit", file)
-	}
-	// JSON is sent unchanged, so that the places in errors are right.
-	body = bytes.TrimSpace(data)
-	if !json.Valid(body) {
-		if body, err = definitionAsJSON(file, data); err != nil {
-			return nil, "", err
-		}
-	}
-	var named struct {
-		Name   string          `json:"name"`
-		Limits json.RawMessage `json:"limits"`
-	}
-	err = json.Unmarshal(body, &named)
-	switch {
-	case named.Limits != nil:
-		return nil, "",
-			fmt.Errorf("%s is a configuration; give a file with the fields of one limit, "+
-				"without `limits:` and the dash", file)
-	case err != nil || named.Name == "":
-		return nil, "", fmt.Errorf("%s has no name: add `name: ` with the name of the limit", file)
-	}
-	return body, named.Name, nil
-}
-
-// definitionAsJSON converts YAML by the rules of a configuration file, so that a limit means the same in both.
-func definitionAsJSON(file string, data []byte) (body []byte, err error) {
-	tree, problem := yamltree.Parse(file, data)
-	switch {
-	case tree.Second != nil:
-		return nil, fmt.Errorf("%s: a second document begins here: give each limit a file of its own", tree.Second)
-	case tree.Root != nil:
-		body, problem = yamltree.JSON(*tree.Root)
-	}
-	if problem != nil {
-		return nil, fmt.Errorf("%s: %s", problem.Place, problem.Text)
-	}
-	return body, nil
 }
 
 func printLimits(w io.Writer, list bodies.Limits) {

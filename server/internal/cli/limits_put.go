@@ -15,12 +15,19 @@ import (
 	"github.com/jatah-io/jatah/client"
 )
 
-// putLimit sends the limit in a file, and prints what that has changed. The node reports any errors.
-func (f *limitsFlags) putLimit(ctx context.Context, w io.Writer) error {
-	body, name, err := readDefinition(f.put)
-	if err != nil {
+func (f *limitsFlags) putFile(ctx context.Context, w, log io.Writer) error {
+	all, isList, err := readDefinitions(f.put)
+	switch {
+	case err != nil:
 		return err
+	case isList:
+		return f.putList(ctx, w, log, all)
 	}
+	return f.putLimit(ctx, w, all[0].name, all[0].body)
+}
+
+// putLimit sends one limit, and prints what that has changed. The node reports any errors.
+func (f *limitsFlags) putLimit(ctx context.Context, w io.Writer, name string, body json.RawMessage) error {
 	old, err := f.node.exchange(ctx, http.MethodGet, limitPath(name), nil, http.StatusOK)
 	isNew := old.Status == http.StatusNotFound
 	if err != nil && !isNew {
@@ -33,8 +40,7 @@ func (f *limitsFlags) putLimit(ctx context.Context, w io.Writer) error {
 	} else if tag := old.Header.Get("ETag"); tag != "" { // an older node gives none
 		node = node.withHeader("If-Match", tag)
 	}
-	status, answer, err := node.call(ctx, http.MethodPut, limitPath(name), json.RawMessage(body),
-		http.StatusOK, http.StatusCreated)
+	status, answer, err := node.call(ctx, http.MethodPut, limitPath(name), body, http.StatusOK, http.StatusCreated)
 	switch {
 	case status == http.StatusPreconditionFailed:
 		return fmt.Errorf("%s was changed concurrently, so this change was not applied; review it with `jatah limits "+
