@@ -44,7 +44,7 @@ func (c *Quotas) Recent(limit uint64, q quota.Quota) *Recent {
 func (c *Quotas) Keep(limit uint64, v *Variant) {
 	key := quotaKey{limit, *v.quota}
 	size := key.size()
-	if c.recent.fits(size, c.Budget.ForQuotas()) && c.add(key, v, size) {
+	if c.recent.fits(size, maxQuotas, c.Budget.ForQuotas()) && c.add(key, v, size) {
 		v.countIn(c.Budget, size)
 		v.uncached.Store(false)
 		return
@@ -62,7 +62,7 @@ func (c *Quotas) add(key quotaKey, v *Variant, size int64) bool {
 	if c.Recent(key.limit, key.quota) != nil {
 		return true
 	}
-	fits := c.recent.fits(size, c.Budget.ForQuotas())
+	fits := c.recent.fits(size, maxQuotas, c.Budget.ForQuotas())
 	if fits {
 		addRecent(&c.recent, key, v, size)
 	}

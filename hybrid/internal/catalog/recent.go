@@ -10,8 +10,10 @@ import (
 )
 
 const (
-	// MaxRecent bounds the entries of an Inline, and those of a Quotas.
+	// MaxRecent bounds the entries of an Inline.
 	MaxRecent = 10_000
+	// maxQuotas bounds the entries of a Quotas. They then take about a quarter of a node's default memory.
+	maxQuotas = 40_000
 	// SweepInterval is the time between two sweeps of those caches.
 	SweepInterval = 30 * time.Second
 
@@ -42,9 +44,9 @@ type recentSet[K comparable] struct {
 	bytes   atomic.Int64 // an upper bound on the memory that the entries keep alive
 }
 
-// fits reports whether there is capacity for another entry, if all entries may take the given bytes.
-func (s *recentSet[K]) fits(size, most int64) bool {
-	return s.count.Load() < MaxRecent && s.bytes.Load()+size <= most
+// fits reports whether there is capacity for another entry, given the bounds on the entries and on their bytes.
+func (s *recentSet[K]) fits(size, entries, bytes int64) bool {
+	return s.count.Load() < entries && s.bytes.Load()+size <= bytes
 }
 
 // addRecent stores an entry for a key that has none.
