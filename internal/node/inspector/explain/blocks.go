@@ -3,6 +3,7 @@ package explain
 import (
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/jatah-io/jatah/internal/lib/cidr"
@@ -19,27 +20,33 @@ type ruleWidths struct {
 	Widths   cidr.Widths
 }
 
-// CheckBlocks returns a [*spec.OverrideError] for the first block of an address or a network that can match no key of
-// the rules that use a limit. It asks the other nodes, because an operator calls a server, and the rules may be those
-// of its instances. A key that is in use may be blocked in any case, since callers can use a limit beside its rules.
-func (x *Explainer) CheckBlocks(ctx context.Context, limit string, all []spec.Override) error {
-	rules := x.ownWidths(limit)
-	mayMiss := func(o spec.Override) bool {
-		return o.Block && cidr.Parse(o.Key).IsValid() && (!rules.HasRules || whyUnmatched(rules.Widths, o.Key) != "")
-	}
-	if !slices.ContainsFunc(all, mayMiss) {
-		return nil
-	}
-	if rules = x.collectWidths(ctx, limit); !rules.HasRules {
-		return nil
-	}
-	for _, o := range all {
-		if mayMiss(o) && !x.probe(ctx, limit, o.Key).InUse {
-			return spec.BadOverrideKey(fmt.Sprintf("a block of %s cannot match, because the rules of %q %s",
-				o.Key, limit, whyUnmatched(rules.Widths, o.Key)))
+// UnmatchedBlocks yields the index and a [*spec.OverrideError] for each block of an address or a network that can match
+// no key of the rules that use a limit. It asks the other nodes, because an operator calls a server, and the rules may
+// be those of its instances. A key that is in use may be blocked in any case, since callers can use a limit beside its
+// rules.
+func (x *Explainer) UnmatchedBlocks(ctx context.Context, limit string, all []spec.Override) iter.Seq2[int, error] {
+	return func(yield func(int, error) bool) {
+		rules := x.ownWidths(limit)
+		mayMiss := func(o spec.Override) bool {
+			return o.Block && cidr.Parse(o.Key).IsValid() && (!rules.HasRules || whyUnmatched(rules.Widths, o.Key) != "")
+		}
+		if !slices.ContainsFunc(all, mayMiss) {
+			return
+		}
+		if rules = x.collectWidths(ctx, limit); !rules.HasRules {
+			return
+		}
+		for i, o := range all {
+			if !mayMiss(o) || x.probe(ctx, limit, o.Key).InUse {
+				continue
+			}
+			reason := fmt.Sprintf("a block of %s cannot match, because the rules of %q %s",
+				o.Key, limit, whyUnmatched(rules.Widths, o.Key))
+			if !yield(i, spec.BadOverrideKey(reason)) {
+				return
+			}
 		}
 	}
-	return nil
 }
 
 // whyUnmatched ends a sentence about rules whose keys a block of an address or a network misses, or returns "".

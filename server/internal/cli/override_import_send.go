@@ -1,0 +1,122 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/lib/errtext"
+	"github.com/jatah-io/jatah/internal/web/bodies"
+)
+
+const (
+	overrideBatchPath = overridesPath + "/batch"
+	// overrideBytesPerCall keeps a batch of long keys and notes below the node's bound for a body.
+	overrideBytesPerCall = 256 << 10
+)
+
+// checkSupport fails before anything has changed if the node lacks what a dry run and pruning need.
+func (im *overrideImport) checkSupport(ctx context.Context) error {
+	_, status, err := im.callBatch(ctx, []json.RawMessage{})
+	if status == http.StatusNotFound {
+		return errors.New("this node is too old for --prune and --dry-run: upgrade it, or name a newer one with --addr; " +
+			"nothing was imported")
+	}
+	return err
+}
+
+// send sets overrides in batches, and counts them.
+func (im *overrideImport) send(ctx context.Context, list []client.Override) error {
+	for len(list) > 0 {
+		batch, err := encodeBatch(list)
+		if err != nil {
+			return err
+		}
+		outcomes, status, err := im.callBatch(ctx, batch)
+		switch {
+		case err == nil:
+			for i, done := range outcomes {
+				im.count(&list[i], done)
+			}
+		case im.dryRun:
+			return err
+		case isRejection(status), status == http.StatusInsufficientStorage: // an older node, or only some of them fit
+			if err := inParallel(ctx, list[:len(batch)], im.sendOne); err != nil {
+				return err
+			}
+		default:
+			return err
+		}
+		list = list[len(batch):]
+	}
+	return nil
+}
+
+// encodeBatch encodes the first overrides of a list: at least one, and as many as fit one call.
+func encodeBatch(list []client.Override) (batch []json.RawMessage, _ error) {
+	size := 0
+	for i := range min(len(list), bodies.MaxOverridesPerCall) {
+		text, err := json.Marshal(&list[i])
+		if err != nil {
+			return nil, err
+		}
+		if size += len(text); size > overrideBytesPerCall && i > 0 {
+			break
+		}
+		batch = append(batch, text)
+	}
+	return batch, nil
+}
+
+// callBatch returns an outcome for each override of a batch, or an error. The status is that of [api.call].
+func (im *overrideImport) callBatch(ctx context.Context, batch []json.RawMessage) (_ []outcome, status int, _ error) {
+	body := map[string]any{"overrides": batch, "dry_run": im.dryRun}
+	r, err := im.node.exchange(ctx, http.MethodPut, overrideBatchPath, body, http.StatusOK)
+	var answer bodies.OverridesSet
+	if err == nil {
+		err = im.node.decode(r.Body, &answer)
+	}
+	if err != nil {
+		return nil, r.Status, err
+	}
+	if n := len(answer.Results); n != len(batch) {
+		return nil, r.Status, fmt.Errorf("unexpected response from %s: %d results for %d overrides", r.Addr, n, len(batch))
+	}
+	outcomes := make([]outcome, len(batch))
+	for i, done := range answer.Results {
+		outcomes[i] = outcome{result: done.Result, normalized: done.Normalized}
+		if done.Result == bodies.Rejected {
+			p := client.Problem{Addr: r.Addr}
+			if err := im.node.decode(done.Error, &p); err != nil {
+				return nil, r.Status, err
+			}
+			outcomes[i].reason = p.Message()
+		}
+	}
+	return outcomes, r.Status, nil
+}
+
+// sendOne sets an override with a call of its own, and counts it.
+func (im *overrideImport) sendOne(ctx context.Context, o client.Override) error {
+	status, answer, err := im.node.call(ctx, http.MethodPut, overridesPath, o, http.StatusOK, http.StatusCreated)
+	if status == http.StatusBadRequest || status == http.StatusNotFound {
+		im.count(&o, outcome{result: bodies.Rejected, reason: errtext.Message(err)})
+		return nil
+	}
+	var set bodies.OverrideSet
+	if err == nil {
+		err = im.node.decode(answer, &set)
+	}
+	if err != nil {
+		return err
+	}
+	done := outcome{result: bodies.Replaced, normalized: &set.Override}
+	if status == http.StatusCreated {
+		done.result = bodies.Added
+	}
+	im.count(&o, done)
+	return nil
+}
