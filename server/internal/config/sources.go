@@ -26,7 +26,8 @@ type Sources struct {
 	mainErr  error
 	mainOnce bool // the file can be read only once, like a pipe
 
-	mainHasContent bool // the file has a setting, or an error
+	mainTree       *parsedYAML // from findFiles until Config has used it; it is far larger than the file
+	mainHasContent bool        // the file has a setting, or an error
 
 	limitsDir   yamlFiles
 	envoyFiles  []yamlFiles               // one for each path of envoy.config
@@ -111,8 +112,8 @@ func (s *Sources) readMain() {
 	s.mainErr = nil
 }
 
-func (s *Sources) merge(limitFiles ...Document) *loader {
-	l := merge(s.main, s.environ, s.flags, limitFiles...)
+func (s *Sources) merge(main *parsedYAML, limitFiles ...Document) *loader {
+	l := mergeParsed(main, s.environ, s.flags, limitFiles...)
 	if s.limitsOnly {
 		l.keepOnlyLimits(s.path)
 	}
@@ -121,7 +122,11 @@ func (s *Sources) merge(limitFiles ...Document) *loader {
 
 // findFiles collects the paths that the settings name.
 func (s *Sources) findFiles() {
-	l := s.merge()
+	var settings *parsedYAML
+	if s.mainTree = s.main.parse(); s.mainTree != nil {
+		settings = s.mainTree.withoutLimits() // limits name no files, and checking them takes long
+	}
+	l := s.merge(settings)
 	s.mainHasContent = l.hasContent
 	l.resolvePaths()
 	s.limitsDir = yamlFiles{path: l.cfg.LimitsDir, at: l.at[limitsDirPath]}
@@ -160,7 +165,11 @@ func (s *Sources) Config() (Config, error) {
 	if s.mainErr != nil {
 		return Config{}, s.mainErr
 	}
-	l := s.merge(s.limitsDir.files...)
+	if s.mainTree == nil {
+		s.mainTree = s.main.parse()
+	}
+	l := s.merge(s.mainTree, s.limitsDir.files...)
+	s.mainTree = nil
 	l.problems = append(l.problems, s.limitsDir.problems...)
 	l.readEnvoyRules(s.envoyFiles)
 	s.limitAt = l.limitAt
