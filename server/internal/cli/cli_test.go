@@ -104,7 +104,7 @@ func TestEveryCommandExplainsItself(t *testing.T) {
 
 func TestALargeDefinitionIsRejected(t *testing.T) {
 	file := tempFile(t, "name: api\n"+strings.Repeat("#", maxDefinition))
-	if _, _, err := readDefinition(file); err == nil {
+	if _, _, err := readDefinitions(file); err == nil {
 		t.Error("the file was read")
 	}
 }
