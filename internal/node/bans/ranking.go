@@ -6,14 +6,19 @@ import (
 	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
-// A ranking is a heap of the entries of a shard, in which the first is the next to be evicted; see [banEntry.less].
+// A ranking is a heap of the entries of a shard, in which the first is the next to be evicted.
 //
 // Time alone changes an entry's rank, when its ban ends or its history decays. So the order holds only until the first
 // such moment. After that, the shard rebuilds the ranking before it evicts.
 type ranking struct {
-	entries    []*rankedEntry
-	now        clock.Instant // the latest time that a caller has passed; callers read the clock before they lock
+	slots      []slot
 	validUntil clock.Instant
+}
+
+// A slot has a copy of its entry's rank, so that a comparison reads no entry. In a flood, few of them are in the cache.
+type slot struct {
+	rank  rank
+	entry *rankedEntry
 }
 
 // A rankedEntry is an entry that knows its places in the shard.
@@ -21,7 +26,7 @@ type rankedEntry struct {
 	banEntry
 	key   banKey
 	hash  uint64
-	index int // in ranking.entries
+	index int // in ranking.slots
 }
 
 // unranked is the index of a new entry.
@@ -29,51 +34,47 @@ const unranked = -1
 
 // place adds an entry, or moves one that has changed.
 func (r *ranking) place(entry *rankedEntry, now clock.Instant) {
-	r.advance(now)
-	r.validUntil = min(r.validUntil, entry.changesAt(now))
 	if entry.index == unranked {
-		heap.Push(r, entry)
-	} else {
-		heap.Fix(r, entry.index)
+		r.Push(entry)
 	}
+	r.update(&r.slots[entry.index], now)
+	heap.Fix(r, entry.index)
+}
+
+func (r *ranking) update(s *slot, now clock.Instant) {
+	s.rank = s.entry.rank(now)
+	r.validUntil = min(r.validUntil, s.entry.changesAt(now))
 }
 
 func (r *ranking) remove(entry *rankedEntry) { heap.Remove(r, entry.index) }
 
-// advance notes the time, and reports whether the order may be outdated.
-func (r *ranking) advance(now clock.Instant) (outdated bool) {
-	r.now = max(r.now, now)
-	return r.now >= r.validUntil
-}
-
 // rebuild orders entries that have been aged until now.
 func (r *ranking) rebuild(now clock.Instant) {
-	heap.Init(r)
 	r.validUntil = never
-	for _, entry := range r.entries {
-		r.validUntil = min(r.validUntil, entry.changesAt(now))
+	for i := range r.slots {
+		r.update(&r.slots[i], now)
 	}
+	heap.Init(r)
 }
 
-func (r *ranking) Len() int           { return len(r.entries) }
-func (r *ranking) Less(i, j int) bool { return r.entries[i].less(&r.entries[j].banEntry, r.now) }
+func (r *ranking) Len() int           { return len(r.slots) }
+func (r *ranking) Less(i, j int) bool { return r.slots[i].rank.less(r.slots[j].rank) }
 
 func (r *ranking) Swap(i, j int) {
-	a, b := r.entries[i], r.entries[j]
-	r.entries[i], r.entries[j] = b, a
-	a.index, b.index = j, i
+	r.slots[i], r.slots[j] = r.slots[j], r.slots[i]
+	r.slots[i].entry.index, r.slots[j].entry.index = i, j
 }
 
 func (r *ranking) Push(x any) {
 	entry := x.(*rankedEntry)
-	entry.index = len(r.entries)
-	r.entries = append(r.entries, entry)
+	entry.index = len(r.slots)
+	r.slots = append(r.slots, slot{entry: entry})
 }
 
 func (r *ranking) Pop() any {
-	last := len(r.entries) - 1
-	entry := r.entries[last]
-	r.entries[last] = nil
-	r.entries = r.entries[:last]
+	last := len(r.slots) - 1
+	entry := r.slots[last].entry
+	r.slots[last] = slot{}
+	r.slots = r.slots[:last]
 	return entry
 }

@@ -244,7 +244,7 @@ func evictLinearly(entries map[banKey]*banEntry, capacity int, now clock.Instant
 	for k, entry := range entries {
 		if entry.age(now); entry.expired(now) {
 			delete(entries, k)
-		} else if least.scope == nil || entry.less(entries[least], now) {
+		} else if least.scope == nil || entry.rank(now).less(entries[least].rank(now)) {
 			least = k
 		}
 	}
@@ -267,7 +267,7 @@ func TestWhichBanIsForgottenFirst(t *testing.T) {
 	}
 	for i := range order {
 		for j := range order {
-			if got := order[i].less(&order[j], now); got != (i < j) {
+			if got := order[i].rank(now).less(order[j].rank(now)); got != (i < j) {
 				t.Errorf("%+v less than %+v: %v", order[i], order[j], got)
 			}
 		}
