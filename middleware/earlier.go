@@ -3,6 +3,7 @@ package middleware
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/lib/pathtree"
@@ -78,8 +79,8 @@ func (e *earlierRules) covering(r *rule) []*rule {
 		for t.kind == isAny { // it implies only what each operand implies
 			t = t.terms[0]
 		}
-		if spots := t.spots(); len(spots) > 0 { // the same holds for its values
-			found = e.byNeed.Append(found, spots[0])
+		if t.size() > 0 { // the same holds for its values
+			found = e.byNeed.Append(found, t.spot(0))
 		}
 	}
 	found = slices.DeleteFunc(found, func(earlier *rule) bool { return !earlier.covers(r) })
@@ -89,25 +90,29 @@ func (e *earlierRules) covering(r *rule) []*rule {
 
 func byPosition(a, b *rule) int { return a.position - b.position }
 
-// spots writes each of the term's values as a path, in which a narrower value lies below a wider one.
-func (t term) spots() (spots []string) {
-	for _, network := range t.networks {
-		spot := fmt.Sprint(t.kind)
-		for _, b := range network.Addr().AsSlice()[:network.Bits()/8] {
-			spot += fmt.Sprint("/", b)
+// size returns the number of the term's values or networks.
+func (t term) size() int { return len(t.values) + len(t.networks) }
+
+// spot writes the i-th of them as a path, in which a narrower value lies below a wider one.
+func (t term) spot(i int) string {
+	spot := strconv.Itoa(int(t.kind))
+	if t.kind == hasAddress {
+		for _, b := range t.networks[i].Addr().AsSlice()[:t.networks[i].Bits()/8] {
+			spot += "/" + strconv.Itoa(int(b))
 		}
-		spots = append(spots, spot)
+		return spot
 	}
-	for _, value := range t.values {
-		if t.equals != nil && !t.hasWildcard() {
-			value += "/" + *t.equals
-		}
-		spots = append(spots, fmt.Sprintf("%d/%s", t.kind, strings.TrimPrefix(value, "/")))
+	spot += "/" + strings.TrimPrefix(t.values[i], "/")
+	if t.equals != nil && !t.hasWildcard() {
+		spot += "/" + *t.equals
 	}
-	return spots
+	return spot
 }
 
-// places returns prefixes, one of which begins the spots of each term that implies t. ok is false if there are none.
+// maxPlaces keeps long lists, such as the networks of a country, out of the tree. Few rules have one.
+const maxPlaces = 100
+
+// places returns prefixes such that each spot of a term that implies t begins with one. ok is false if it knows none.
 func (t term) places() (places []string, ok bool) {
 	switch {
 	case t.kind == unknown, t.kind == isAll: // nothing is known to imply them
@@ -121,11 +126,11 @@ func (t term) places() (places []string, ok bool) {
 			places = append(places, more...)
 		}
 		return places, true
-	case t.kind == hasPath && slices.Contains(t.values, "/*"):
+	case t.kind == hasPath && slices.Contains(t.values, "/*"), t.size() > maxPlaces:
 		return nil, false
 	}
-	for _, spot := range t.spots() {
-		places = append(places, strings.TrimSuffix(spot, "/*"))
+	for i := range t.size() {
+		places = append(places, strings.TrimSuffix(t.spot(i), "/*"))
 	}
 	return places, len(places) > 0
 }
