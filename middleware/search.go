@@ -60,6 +60,14 @@ func (q *Request) rules(s search) iter.Seq[*rule] {
 }
 
 func (q *Request) yieldRules(s search, yield func(*rule) bool) {
+	if s.dryRun == nil && len(q.set.enforced) <= fewRules { // as in most rule sets
+		for _, r := range q.set.enforced {
+			if !yield(r) {
+				break
+			}
+		}
+		return
+	}
 	var c candidates
 	known := -1
 	for position := -1; !s.endsHere || position < s.dryRun.position; {
