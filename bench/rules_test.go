@@ -18,11 +18,8 @@ var (
 
 func route(i int) string { return fmt.Sprint("/api/v1/resource", i) }
 
-func byIP(limiters ...*jatah.Limiter) (limits []middleware.RuleLimit) {
-	for _, l := range limiters {
-		limits = append(limits, middleware.RuleLimit{Limiter: l, Key: middleware.ByIP})
-	}
-	return limits
+func byIP(l *jatah.Limiter) []middleware.RuleLimit {
+	return []middleware.RuleLimit{{Limiter: l, Key: middleware.ByIP}}
 }
 
 func ruleSet(b *testing.B, node *jatah.Node, rules ...middleware.Rule) *middleware.RuleSet {
@@ -107,23 +104,14 @@ func BenchmarkCosts(b *testing.B) {
 	}
 }
 
-// BenchmarkAttack is a 429 of the middleware: under two limits, and to more addresses than a node tracks for its bans.
-func BenchmarkAttack(b *testing.B) {
-	for _, c := range []struct {
-		name              string
-		limits, addresses int
-		ban               *middleware.Ban
-	}{
-		{"limits=2", 2, 1000, nil},
-		{"addresses=50000/ban=false", 1, 50_000, nil},
-		{"addresses=50000/ban=true", 1, 50_000, &middleware.Ban{}},
-	} {
-		b.Run(c.name, func(b *testing.B) {
+// BenchmarkBan is a 429 of the middleware to more addresses than a node tracks for its bans.
+func BenchmarkBan(b *testing.B) {
+	for _, ban := range []*middleware.Ban{nil, {}} {
+		b.Run(fmt.Sprint("ban=", ban != nil), func(b *testing.B) {
 			node := testnode.Start(b, testnode.Config{})
 			tight := testnode.Limit(b, node, jatah.Limit{Name: "tight", Rate: jatah.PerDay(1)})
-			limits := byIP(tight, testnode.Limit(b, node, generous))[:c.limits]
-			set := ruleSet(b, node, middleware.Rule{Limits: limits, Ban: c.ban})
-			measure.Traffic{Addresses: c.addresses}.Serve(b, set.Middleware, false)
+			set := ruleSet(b, node, middleware.Rule{Limits: byIP(tight), Ban: ban})
+			measure.Traffic{Addresses: 50_000}.Serve(b, set.Middleware, false)
 		})
 	}
 }
