@@ -1,12 +1,3 @@
-// Package checker detects false denials and over-admission from outside a cluster.
-//
-// A [Checker] replays each key against a reference bucket, which it charges with what the cluster admitted. A key is
-// within its limit as long as that bucket had enough tokens for each of its requests, and any denial of such a key is a
-// false denial. The package serves tests and programs that run whole nodes; the simulator in package hybrid has its own
-// checker.
-//
-// Times are nanoseconds since the Unix epoch, and methods must be called in time order. Nothing here is safe for
-// concurrent use.
 package checker
 
 import (
@@ -20,7 +11,11 @@ import (
 	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
-// Checker accumulates the results of many keys. The zero value is ready to use.
+// Checker follows keys while their requests are under way, for a load that has no faults or is too long to keep. It
+// charges a reference bucket with what the cluster admitted. A key is within its limit as long as that bucket had
+// enough tokens for each of its requests, and any denial of such a key is a false denial.
+//
+// Times are nanoseconds since the Unix epoch, and methods must be called in time order. The zero value is ready to use.
 type Checker struct {
 	// Lag is how late an owner may receive the usage of escrowed tokens, which begin to refill only then. Whole tokens
 	// that refill within Lag are therefore not considered available, and a wait may be too long by Lag. A limit of hours

@@ -1,0 +1,100 @@
+package checker
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+func TestRules(t *testing.T) {
+	daily, err := bucket.Parse("100/d")
+	if err != nil {
+		t.Fatal(err)
+	}
+	share := &Decider{Name: "a share", Bucket: Bucket{Rules: []*bucket.Rule{daily.Share(4, 0)}}}
+	call := func(second, tokens int64, outcome Outcome, change ...func(*Call)) *Call {
+		at := time.Duration(second) * time.Second
+		c := &Call{Span: Span{at, at}, Tokens: tokens, Outcome: outcome}
+		for _, f := range change {
+			f(c)
+		}
+		return c
+	}
+	byShare := func(c *Call) { c.Fallback, c.Decider = true, share }
+	refund := func(c *Call) { c.Kind = Refund }
+	mayStay := func(c *Call) { c.MayStay = true }
+	fault := func(lost int64) []Fault { return []Fault{{Span: Span{10 * time.Second, 20 * time.Second}, Lost: lost}} }
+	exact := []Fault{{Span: fault(0)[0].Span, Exact: true}}
+
+	for name, c := range map[string]struct {
+		faults []Fault
+		calls  []*Call
+		want   []Rule
+	}{
+		"the whole limit": {nil,
+			[]*Call{call(1, 100, Allowed), call(2, 1, Denied)}, nil},
+		"one token too many": {nil,
+			[]*Call{call(1, 100, Allowed), call(2, 1, Allowed)}, []Rule{Exactness}},
+		"one token too few": {nil,
+			[]*Call{call(1, 99, Allowed), call(2, 1, Denied)}, []Rule{Exactness}},
+		"a refund is used": {nil,
+			[]*Call{call(1, 100, Allowed), call(2, 5, Allowed, refund), call(3, 5, Allowed)}, nil},
+		"a refund is lost": {nil,
+			[]*Call{call(1, 100, Allowed), call(2, 5, Allowed, refund), call(3, 5, Denied)}, []Rule{Exactness}},
+		"a later fault": {fault(All),
+			[]*Call{call(1, 100, Allowed), call(2, 1, Allowed)}, []Rule{Exactness}},
+		"an earlier fault": {fault(All),
+			[]*Call{call(21, 100, Allowed), call(22, 1, Allowed)}, []Rule{Exactness}},
+		"two owners": {fault(0),
+			[]*Call{call(1, 100, Allowed), call(11, 100, Allowed)}, nil},
+		"two owners that wait": {exact,
+			[]*Call{call(1, 100, Allowed), call(11, 1, Allowed)}, []Rule{Exactness}},
+		"a whole share": {fault(0),
+			[]*Call{call(11, 25, Allowed, byShare), call(21, 75, Allowed)}, nil},
+		"more than a share": {fault(0),
+			[]*Call{call(11, 26, Allowed, byShare)}, []Rule{OwnBucket}},
+		"a share is forgotten": {fault(0),
+			[]*Call{call(11, 25, Allowed, byShare), call(21, 76, Allowed)}, []Rule{Conservation}},
+		"a share counts twice": {fault(0),
+			[]*Call{call(11, 25, Allowed, byShare), call(21, 75, Denied)}, []Rule{Conservation}},
+		"an answer is lost": {fault(0),
+			[]*Call{call(11, 25, Unknown, mayStay), call(21, 76, Denied)}, nil},
+		"ten tokens are lost": {fault(10),
+			[]*Call{call(1, 100, Allowed), call(21, 10, Allowed)}, nil},
+		"eleven are lost": {fault(10),
+			[]*Call{call(1, 100, Allowed), call(21, 11, Allowed)}, []Rule{Conservation}},
+		"all are lost": {fault(All),
+			[]*Call{call(1, 100, Allowed), call(21, 100, Allowed)}, nil},
+		"no recovery": {fault(0),
+			[]*Call{call(21, 1, Allowed, byShare)}, []Rule{Recovery}},
+	} {
+		h := History{Bucket: Bucket{Rules: []*bucket.Rule{daily}}, Least: daily, Faults: c.faults, Calls: c.calls}
+		var got []Rule
+		for _, v := range h.Violations() {
+			got = append(got, v.Rule)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %v, want violations of %q", name, h.Violations(), c.want)
+		}
+	}
+}
+
+func TestDeciders(t *testing.T) {
+	first := Claim{Node: "a", Partition: 1, Cluster: 1, Epoch: 5}
+	for name, c := range map[string]struct {
+		second             Claim
+		mayBeSplit, broken bool
+	}{
+		"another partition":        {Claim{"b", 2, 1, 6}, false, false},
+		"the same partition":       {Claim{"b", 1, 1, 5}, true, true},
+		"two epochs apart":         {Claim{"b", 2, 1, 3}, true, true},
+		"a second cluster":         {Claim{"b", 1, 2, 1}, false, true},
+		"one in a split brain too": {Claim{"b", 1, 2, 1}, true, false},
+	} {
+		if err := Deciders([]Claim{first, c.second}, c.mayBeSplit); (err != nil) != c.broken {
+			t.Errorf("%s: got %v, want an error: %t", name, err, c.broken)
+		}
+	}
+}
