@@ -53,27 +53,35 @@ type OverridePage struct {
 // any more. The zero Override stands for the beginning.
 func (l *Lister) OverridesAfter(limit string, after Override, count int) (page OverridePage) {
 	last := &published.Override{Limit: after.Limit, Override: after.Override}
-	for o := range l.LiveOverrides(limit) {
+	all, timed := l.core.Overrides.Sorted(limit)
+	now := time.Now()
+	page.Total = len(all) - len(timed)
+	for range live(timed, now) {
 		page.Total++
-		switch {
-		case page.More || o.Compare(last) <= 0:
-		case len(page.Overrides) < count:
-			page.Overrides = append(page.Overrides, l.DescribeOverride(o))
-		default:
-			page.More = true
+	}
+	start, _ := slices.BinarySearchFunc(all, last, (*published.Override).Compare)
+	for o := range live(all[start:], now) {
+		if o.Compare(last) <= 0 {
+			continue
 		}
+		if page.More = len(page.Overrides) >= count; page.More {
+			break
+		}
+		page.Overrides = append(page.Overrides, l.DescribeOverride(o))
 	}
 	return page
 }
 
 // LiveOverrides yields the overrides that Overrides lists, without the cost of DescribeOverride.
 func (l *Lister) LiveOverrides(limit string) iter.Seq[*published.Override] {
+	all, _ := l.core.Overrides.Sorted(limit)
+	return live(all, time.Now())
+}
+
+// live yields the overrides of some entries that have not ended.
+func live(entries []*published.Override, now time.Time) iter.Seq[*published.Override] {
 	return func(yield func(*published.Override) bool) {
-		now := time.Now()
-		for _, entry := range l.core.Overrides.Sorted() {
-			if limit != "" && entry.Limit != limit {
-				continue
-			}
+		for _, entry := range entries {
 			for o := range entry.InForce(now).Both() {
 				if !yield(o) {
 					return
