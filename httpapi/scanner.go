@@ -15,7 +15,7 @@ import (
 // It is hand-written for two reasons. A key may hold any bytes, but encoding/json and its successor jsontext either
 // reject invalid UTF-8 and unpaired surrogates or turn them into U+FFFD, so that different keys would share a counter.
 // And clients send their takes in batches: with jsontext, a batch of 256 needs 23% more CPU time in the handler, and
-// 15% more end to end. docs/dependencies.md has the measurements.
+// 15% more end to end.
 type scanner struct {
 	b   []byte   // the body
 	i   int      // the offset of the next byte

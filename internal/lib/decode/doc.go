@@ -3,7 +3,7 @@
 // A parser turns a document into a tree of [Value]. [Compile] turns a struct type into a tree of [Field].
 // [Node.Decode] walks both trees. It rejects unknown fields, repeated fields and wrong types.
 //
-// docs/adr/0021-a-custom-configuration-decoder.md says why no library fills the structs.
+// docs/why/design.md#our-own-decoders says why no library fills the structs.
 //
 // # Tags
 //
