@@ -25,6 +25,8 @@ type scenario struct {
 	run  func(*scene)
 	// only names the drivers whose language can express the scenario. The default is all.
 	only []string
+	// unreleased means that the servers of the last release lack what the scenario needs.
+	unreleased bool
 	// fault happens when all clients have called scene.startFault.
 	fault func(*testing.T, *cluster)
 }
@@ -77,11 +79,11 @@ var scenarios = []scenario{
 
 	// preflights_test.go
 	{name: "preflights", run: preflights},
-	{name: "forged preflights", run: forgedPreflights},
-	{name: "paid preflight", run: paidPreflight},
+	{name: "forged preflights", run: forgedPreflights, unreleased: true},
+	{name: "paid preflight", run: paidPreflight, unreleased: true},
 
 	// settings_test.go
-	{name: "hidden visitors", run: hiddenVisitors},
+	{name: "hidden visitors", run: hiddenVisitors, unreleased: true},
 	{name: "address option", run: addressOption, only: []string{"go", "python-sync", "python-async"}},
 	{name: "credentials", run: credentials},
 
@@ -140,7 +142,14 @@ func TestScenarios(t *testing.T) {
 	if !*packages {
 		t.Skip("needs -packages")
 	}
-	program := buildNode(t)
+	playAll(t, buildNode(t), scenarios, nil)
+}
+
+// A relayFunc returns the addresses at which clients reach the nodes.
+type relayFunc func(t *testing.T, nodes []string) []string
+
+// playAll plays scenarios against nodes of a program. relay may be nil.
+func playAll(t *testing.T, program string, scenarios []scenario, relay relayFunc) {
 	ca := testca.New(t, t.TempDir(), "ca.pem")
 	ca.Sign("node", time.Now().Add(time.Hour))
 	file := func(name, content string) string {
@@ -157,10 +166,14 @@ func TestScenarios(t *testing.T) {
 	args := []string{"serve", "--http", secure, "--config", config}
 	proctest.Start(t, proc.Spec{Program: program, Ready: probe.Ready, Args: args})
 	c := startCluster(t, program, "--config", file("jatah.yaml", limits))
+	addrs := c.http
+	if relay != nil {
+		addrs = relay(t, c.http)
+	}
 
 	for _, scenario := range scenarios {
 		t.Run(scenario.name, func(t *testing.T) {
-			scenario.play(t, drivers, scene{cluster: c, secure: "https://" + secure, caFile: caFile})
+			scenario.play(t, drivers, scene{cluster: c, addrs: addrs, secure: "https://" + secure, caFile: caFile})
 		})
 	}
 }
@@ -183,7 +196,7 @@ func (sc scenario) play(t *testing.T, drivers []*driver, shared scene) {
 			defer s.startFault() // a client that fails early must not hold up the others
 			t.Run(d.name, func(t *testing.T) {
 				s.T = t
-				s.connect(op{Addrs: s.cluster.http})
+				s.connect(op{Addrs: s.addrs})
 				sc.run(&s)
 			})
 		})

@@ -98,7 +98,8 @@ func expectInstanceFails(t *testing.T, service, server, says string) {
 // The metadata of protocol 24 has other fields than today's, so neither build can read the other's.
 func TestABuildWithUnreadableMetadataIsRecognized(t *testing.T) {
 	needProcesses(t)
-	old := buildCommit(t, "1dbd60acf01e2599c1198975cc8925b42edaa39c", "./cmd/jatah", "./examples/service")
+	const commit = "1dbd60acf01e2599c1198975cc8925b42edaa39c"
+	old := proctest.BuildCommit(t, "../../..", commit, "./cmd/jatah", "./examples/service")
 	oldJatah, oldService := filepath.Join(old, "jatah"), filepath.Join(old, "service")
 	service := buildProgram(t, "examples/service")
 	serve := func(program, bind string, more ...string) *server {
