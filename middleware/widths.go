@@ -6,9 +6,23 @@ import (
 	"github.com/jatah-io/jatah/internal/lib/cidr"
 )
 
-// declareWidths tells the node how much of the client's address is in the keys of u, so that the node can reject a
-// block that would match none of them.
-func (rs *RuleSet) declareWidths(u *RuleLimit) {
+// declareWidths tells the node how much of the client's address is in the keys of each limit, so that the node can
+// reject a block that would match none of them. The node forgets the widths of the set replaced, which may be nil.
+func (rs *RuleSet) declareWidths(replaced *RuleSet) {
+	byLimit := map[string]cidr.Widths{}
+	for _, r := range rs.rules {
+		for i := range r.Limits {
+			u := &r.Limits[i]
+			byLimit[u.name] = byLimit[u.name].Finest(rs.widthsOf(u))
+		}
+	}
+	rs.withdrawWidths = rs.node.Core().AddressWidths.Add(byLimit)
+	if replaced != nil {
+		replaced.withdrawWidths()
+	}
+}
+
+func (rs *RuleSet) widthsOf(u *RuleLimit) cidr.Widths {
 	ofByIP := cidr.Widths{IPv4: 32, IPv6: rs.client.IPv6Prefix()}
 	var w cidr.Widths
 	for _, part := range u.parts {
@@ -29,5 +43,5 @@ func (rs *RuleSet) declareWidths(u *RuleLimit) {
 	case hasKind(func(k termKind) bool { return k != always }): // see noKey
 		w = ofByIP
 	}
-	rs.node.Core().AddressWidths.Add(u.name, w)
+	return w
 }
