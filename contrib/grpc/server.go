@@ -209,29 +209,5 @@ func statusOf(err error) int {
 	if !ok {
 		st = status.FromContextError(err)
 	}
-	switch st.Code() {
-	case codes.OK:
-		return http.StatusOK
-	case codes.Canceled:
-		return 499 // nginx's "client closed request"
-	case codes.InvalidArgument, codes.FailedPrecondition, codes.OutOfRange:
-		return http.StatusBadRequest
-	case codes.DeadlineExceeded:
-		return http.StatusGatewayTimeout
-	case codes.NotFound:
-		return http.StatusNotFound
-	case codes.AlreadyExists, codes.Aborted:
-		return http.StatusConflict
-	case codes.PermissionDenied:
-		return http.StatusForbidden
-	case codes.ResourceExhausted:
-		return http.StatusTooManyRequests
-	case codes.Unimplemented:
-		return http.StatusNotImplemented
-	case codes.Unavailable:
-		return http.StatusServiceUnavailable
-	case codes.Unauthenticated:
-		return http.StatusUnauthorized
-	}
-	return http.StatusInternalServerError
+	return middleware.StatusOfGRPC(uint32(st.Code()))
 }

@@ -36,8 +36,8 @@ var codes = []code{
 	{"unauthenticated", http.StatusUnauthorized},
 }
 
-// ofCode returns the HTTP status that stands for a code of gRPC.
-func ofCode(number int) int {
+// OfCode returns the HTTP status that stands for a code of gRPC.
+func OfCode(number int) int {
 	if number < 0 || number >= len(codes) {
 		return http.StatusInternalServerError
 	}
@@ -45,12 +45,12 @@ func ofCode(number int) int {
 }
 
 func ofName(name string) int {
-	return ofCode(slices.IndexFunc(codes, func(c code) bool { return c.name == name }))
+	return OfCode(slices.IndexFunc(codes, func(c code) bool { return c.name == name }))
 }
 
 func ofNumber(text string) (status int, known bool) {
 	number, err := strconv.Atoi(strings.TrimSpace(text))
-	return ofCode(number), err == nil
+	return OfCode(number), err == nil
 }
 
 // The prefixes of the content types. A unary call of Connect has none of them, and sends a real HTTP status.
