@@ -147,7 +147,7 @@ func (rl *RuleLimit) planID() string {
 // differsInPlan reports whether two uses of a limit may give one key different quotas.
 func (rl *RuleLimit) differsInPlan(other *RuleLimit) bool {
 	selects := func(u *RuleLimit) bool { return u.Plan != nil || u.Quota != nil }
-	return selects(rl) != selects(other) || rl.Limiter != other.Limiter
+	return selects(rl) != selects(other) || rl.limiter().Explicit() != other.limiter().Explicit()
 }
 
 // A keyTable finds the uses of a limit whose keys may equal a given one. Rules that share a limit mostly tell their
