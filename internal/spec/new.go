@@ -23,6 +23,9 @@ func (s Spec) Accept() (Spec, error) {
 			"add `calendar: %[1]s` (in Go, jatah.Calendar%s), or `calendar: none` if you want such windows",
 			unit, strings.ToUpper(unit[:1])+unit[1:])
 	}
+	if s.Algorithm == Concurrency && len(s.Costs) > 0 {
+		return Spec{}, Errorf(s.Name, "costs can never apply, because each request holds one permit: remove `costs`")
+	}
 	return s.withoutCalendarNone(), nil
 }
 
@@ -30,6 +33,9 @@ func (s Spec) Accept() (Spec, error) {
 func (s Spec) Acceptable() Spec {
 	if s.MissingCalendar() != "" && len(s.rates()) == 1 {
 		s.Calendar = CalendarNone
+	}
+	if s.Algorithm == Concurrency {
+		s.Costs = nil
 	}
 	return s
 }
