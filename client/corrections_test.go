@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/test/kit/expect"
 )
@@ -26,6 +27,20 @@ func refund1(ctx context.Context, c *client.Client) client.Decision {
 type decider func(context.Context, *client.Client) client.Decision
 
 var corrections = map[string]decider{"charge": charge1, "refund": refund1}
+
+func TestRefundTakeCreditsNoLaterWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Algorithm: jatah.FixedWindow}
+		l := clientOfNode(t, client.Config{}, limit).Limiter("api")
+		old := time.Now()
+		l.Take(t.Context(), key("u1"), 40)
+		time.Sleep(time.Minute + time.Second)
+		recent := time.Now()
+		l.Take(t.Context(), key("u1"), 50)
+		wantAllowed(t, "refund of the last window", l.RefundTake(t.Context(), key("u1"), 30, old), 50)
+		wantAllowed(t, "refund of this window", l.RefundTake(t.Context(), key("u1"), 30, recent), 80)
+	})
+}
 
 // The node applies each call, but the client does not get the response. The connection has been used before, because
 // net/http repeats some requests by itself on such a connection.

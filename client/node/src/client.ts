@@ -18,6 +18,11 @@ export interface WaitOptions extends Usage {
   signal?: AbortSignal;
 }
 
+export interface RefundOptions extends Usage {
+  /** The value of Date.now() before the take. If the take's window has ended, the refund then credits no later one. */
+  takenAt?: number;
+}
+
 const USAGE = ["cost", "plan", "quota"];
 
 /**
@@ -75,19 +80,22 @@ export class BaseClient {
   }
 
   /** Returns tokens, up to the burst. Like a take, it is retried only if it certainly was not applied. */
-  refund(limit: string, key: Key, options: Usage = {}): Promise<Decision> {
-    return this.#correct("refund", limit, key, options);
+  async refund(limit: string, key: Key, options: RefundOptions = {}): Promise<Decision> {
+    checkOptions("refund", options, [...USAGE, "takenAt"]);
+    const { takenAt } = options;
+    if (takenAt != null && !Number.isSafeInteger(takenAt)) throw new InvalidError("takenAt must come from Date.now()");
+    const age = takenAt == null ? {} : { ago_ms: Math.max(1, Date.now() - takenAt) }; // 0 would name no take
+    return this.#correct("refund", { ...takeBody(limit, key, options), ...age });
   }
 
   /** Charges a cost afterwards, even if that leaves the key in debt. It is retried like a refund. */
-  charge(limit: string, key: Key, options: Usage = {}): Promise<Decision> {
-    return this.#correct("charge", limit, key, options);
+  async charge(limit: string, key: Key, options: Usage = {}): Promise<Decision> {
+    checkOptions("charge", options, USAGE);
+    return this.#correct("charge", takeBody(limit, key, options));
   }
 
-  async #correct(name: "refund" | "charge", limit: string, key: Key, options: Usage): Promise<Decision> {
-    checkOptions(name, options, USAGE);
-    const body = JSON.stringify(takeBody(limit, key, options));
-    return this.#send({ path: `/v1/${name}`, body, corrects: true });
+  #correct(name: "refund" | "charge", body: object): Promise<Decision> {
+    return this.#send({ path: `/v1/${name}`, body: JSON.stringify(body), corrects: true });
   }
 
   /** Reads a key without charging it. */

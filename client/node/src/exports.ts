@@ -1,5 +1,5 @@
 // What both entry points export, besides their Client.
-export type { Take, WaitOptions } from "./client.js";
+export type { RefundOptions, Take, WaitOptions } from "./client.js";
 export type { Decision, Decisions, State } from "./decision.js";
 export { DeadlineError, InvalidError, JatahError, type Problem, UnavailableError } from "./errors.js";
 export { addressKey } from "./middleware/address.js";

@@ -119,3 +119,21 @@ test("stalled charges in all slots hold up no other call beyond its timeout, and
   }
   assert.equal((await Promise.all(charges)).length, 65);
 });
+
+test("a refund says how old its take is", async (t) => {
+  const bodies = [];
+  const server = createServer(async (request, response) => {
+    bodies.push(await json(request));
+    allow(response);
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close().closeAllConnections());
+  const client = new clients["node:http"]({ addresses: [`127.0.0.1:${server.address().port}`] });
+  t.mock.method(Date, "now", () => 5000);
+  for (const takenAt of [2000, 5000, undefined]) await client.refund("api", "a", { takenAt });
+  assert.deepEqual(
+    bodies.map((body) => body.ago_ms),
+    [3000, 1, undefined],
+  );
+  await assert.rejects(client.refund("api", "a", { takenAt: "today" }), { name: "InvalidError" });
+});
