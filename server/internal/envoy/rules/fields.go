@@ -13,7 +13,8 @@ import (
 // The fields of each group.
 var (
 	fileFields       = []string{"domain", "descriptors"}
-	descriptorFields = []string{
+	descriptorFields = slices.Concat(standardFields, []string{"hashed"})
+	standardFields   = []string{ // of a descriptor in envoyproxy/ratelimit
 		"key", "value", "rate_limit", "descriptors", "shadow_mode", "quota_mode", "share_threshold",
 		"metadata", "detailed_metric", "value_to_metric",
 	}
@@ -21,7 +22,7 @@ var (
 	replacesFields  = []string{"name"}
 
 	// tolerated are the fields that envoyproxy/ratelimit accepts in any group, and ignores in the wrong one.
-	tolerated = slices.Concat(fileFields, descriptorFields,
+	tolerated = slices.Concat(fileFields, standardFields,
 		[]string{"unit", "requests_per_unit", "unlimited", "name", "replaces"})
 )
 

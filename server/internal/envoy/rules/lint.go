@@ -49,7 +49,7 @@ func (p *parser) lint() {
 func (p *parser) lintChildren(parent *descriptor) {
 	for _, id := range slices.Sorted(maps.Keys(parent.children)) {
 		d := parent.children[id]
-		isEmpty := d.rule == nil && len(d.children) == 0
+		isEmpty := d.rule == nil && len(d.children) == 0 && !d.choosesHash
 		if winner := parent.shadowingWildcard(d); winner != nil {
 			p.warn(d.place, "the wildcard at %s takes precedence for all values of this descriptor: "+
 				"remove one, or put the narrower wildcard first", winner.place)

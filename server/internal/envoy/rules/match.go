@@ -13,8 +13,9 @@ import (
 
 // domain has the rules of one domain.
 type domain struct {
-	root  descriptor
-	paths path
+	root   descriptor
+	paths  path
+	hashed map[string]bool // for each descriptor key whose descriptors say so; see credentials.go
 }
 
 // descriptor is a node of a domain's tree.
@@ -27,6 +28,8 @@ type descriptor struct {
 	rule      *Rule    // nil without a rate_limit
 	children  map[string]*descriptor
 	wildcards []*descriptor // the children whose id contains *, in the order of the files
+
+	choosesHash bool // it has the field hashed, which also applies to descriptors that bring their own rate
 }
 
 // path is a node in the tree of a domain's keys, without values. The root has the domain's limits for any entries.
@@ -69,7 +72,7 @@ func (d *domain) matchRule(entries []Entry) Match {
 		if at.shared {
 			entry.Value = strings.TrimPrefix(at.id, entry.Key+"_")
 		}
-		values = append(values, entry.keyPart())
+		values = append(values, d.keyPart(entry))
 	}
 	if at.rule == nil {
 		return Match{}
@@ -143,7 +146,7 @@ func (d *domain) matchOwn(entries []Entry, own Rate) Match {
 	values := make([]string, 0, usualEntries)
 	at := &d.paths
 	for _, entry := range entries {
-		values = append(values, entry.keyPart())
+		values = append(values, d.keyPart(entry))
 		if at != nil {
 			at = at.next[entry.Key]
 		}
@@ -159,9 +162,12 @@ func (d *domain) matchOwn(entries []Entry, own Rate) Match {
 	return m
 }
 
-// keyPart returns the entry's value. A single IPv4 address loses the /32 that Envoy's mask adds, so that it has the
-// same key as in the middleware, and the one that an operator types to block it.
-func (e Entry) keyPart() string {
+// keyPart returns the entry's value, or its digest. A single IPv4 address loses the /32 that Envoy's mask adds, so that
+// it has the same key as in the middleware, and the one that an operator types to block it.
+func (d *domain) keyPart(e Entry) string {
+	if d.hashed[e.Key] {
+		return hashOf(e.Value)
+	}
 	if e.Key == "masked_remote_address" && !strings.Contains(e.Value, ":") {
 		return strings.TrimSuffix(e.Value, "/32")
 	}
