@@ -122,6 +122,26 @@ func TestAServerDoesNotStartEmptyBesideAnUnusableFile(t *testing.T) {
 	}
 }
 
+// A deployment that overlaps leaves the files of the predecessor, which are soon outdated.
+func TestAnOlderFileDoesNotMakeUpForAnUnusableOne(t *testing.T) {
+	for damaged, starts := range map[string]bool{"old.state": true, "last.state": false} {
+		dir := t.TempDir()
+		old, _, _ := openWithState(t, dir, "old")
+		last, _, _ := openWithState(t, dir, "last")
+		old.Close()
+		last.Close()
+		editFile(t, filepath.Join(dir, damaged), flipBit)
+		cfg := testnode.Config{Node: "new", StateDir: dir, Logger: slog.New(slog.DiscardHandler)}
+		for range 2 { // a supervisor tries again
+			n, err := testnode.TryOpen(t.Context(), cfg)
+			expect.Equal(t, "starts beside a damaged "+damaged, err == nil, starts)
+			if err == nil {
+				n.Close()
+			}
+		}
+	}
+}
+
 func TestAnEmbeddedNodeKeepsAnUnusableFileAndReportsIt(t *testing.T) {
 	t.Parallel()
 	for fault, c := range fileFaults {
@@ -161,6 +181,7 @@ func TestAServerWithAnUnusableFileServesOnlyIfOthersHaveItsKeys(t *testing.T) {
 		serves           bool
 	}{
 		{"n1.*", "", true}, {"n1.limits", "", true},
+		{"n[12].state", "", false}, // the two had both copies of some keys
 		{"n?.*", "", false}, {"n?.limits", "", false}, {"none", "renamed", false},
 	} {
 		dir := t.TempDir()
@@ -198,6 +219,9 @@ func TestAServerWithAnUnusableFileServesOnlyIfOthersHaveItsKeys(t *testing.T) {
 				return
 			}
 			time.Sleep(30 * time.Second)
+			if c.pattern == "n[12].state" {
+				nodes = nodes[:2]
+			}
 			for _, n := range nodes {
 				expect.ErrorSays(t, c.pattern, testnode.Internal(n).Err(), jatah.ErrConfig, "cannot be used ... move")
 				n.Close()

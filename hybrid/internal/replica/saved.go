@@ -82,13 +82,18 @@ func (s *Store) AddSaved(now clock.Instant, partition int, records []Record, ori
 	s.RestoreSnapshot(now, Snapshot{partition: partition, history: h, at: now, records: e.Bytes()})
 }
 
-// Predates reports whether the history of some partition reaches back to before a time: its cluster has run since then,
-// or has read the state file of one that did.
-func (s *Store) Predates(t clock.Instant) (found bool) {
+// Predates reports whether this node has a history, which for each partition that it owns reaches back to before a
+// time: the cluster has run since then, or has read the state file of one that did.
+func (s *Store) Predates(t clock.Instant) bool {
+	var older, newer bool
 	s.each(func(p *Partition) {
-		found = found || slices.ContainsFunc(p.history, func(s span) bool { return s.since < t })
+		if slices.ContainsFunc(p.history, func(s span) bool { return s.since < t }) {
+			older = true
+		} else if p.state.owns() {
+			newer = true
+		}
 	})
-	return found
+	return older && !newer
 }
 
 // Changes returns a number that differs from its earlier values once Save would write other records, other snapshots,

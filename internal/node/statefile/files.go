@@ -104,12 +104,18 @@ func (d *Dir) prepare(f stateFile) error {
 // read loads a file into the engine or the register. own says that this node continues the counts of the file's node.
 // The error wraps cluster.ErrConfig if the disk is at fault, and not the file's contents.
 func (d *Dir) read(f stateFile, own bool) error {
-	return d.open(f, func(e envelope) error {
+	err := d.open(f, func(e envelope) error {
 		if f.hasLimits {
 			return d.readLimits(f, e)
 		}
 		return d.readKeys(f, e, own)
 	})
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err == nil && f.written.After(d.newest[f.hasLimits]) {
+		d.newest[f.hasLimits] = f.written
+	}
+	return err
 }
 
 func (d *Dir) readKeys(f stateFile, e envelope, own bool) (err error) {
@@ -127,7 +133,6 @@ func (d *Dir) readKeys(f stateFile, e envelope, own bool) (err error) {
 		return err
 	}
 	d.keysRead.Add(int64(keys))
-	d.hasKeys.Store(true)
 	d.cfg.Logger.Info("state read", "file", f.path, "bytes", e.whole.Size(), "keys", keys)
 	return nil
 }

@@ -49,9 +49,10 @@ func (d *Dir) Unusable() (list []Unusable) {
 func (d *Dir) unusableFiles() (list []unusableFile) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	_, hasKeys := d.newest[false]
 	for _, path := range slices.Sorted(maps.Keys(d.unusable)) {
 		u := d.unusable[path]
-		if ofNeighbour := errors.Is(u.err, errOtherCluster) && !d.holds(u.stateFile) && d.hasKeys.Load(); !ofNeighbour {
+		if ofNeighbour := errors.Is(u.err, errOtherCluster) && !d.holds(u.stateFile) && hasKeys; !ofNeighbour {
 			list = append(list, u)
 		}
 	}
@@ -80,13 +81,13 @@ func (d *Dir) reject(f stateFile, err error) {
 }
 
 // findMissing returns the unusable files whose contents the node would have started with, and has found nowhere else.
+// An older file is no substitute, because it may be what a deployment has left behind months ago.
 func (d *Dir) findMissing() []unusableFile {
-	return slices.DeleteFunc(d.unusableFiles(), func(u unusableFile) bool {
-		hasOther := d.hasKeys.Load()
-		if u.hasLimits {
-			hasOther = d.hasLimits.Load()
-		}
-		ofPredecessor := d.hasNewName && !u.setAside && !hasOther
+	files := d.unusableFiles()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.DeleteFunc(files, func(u unusableFile) bool {
+		ofPredecessor := d.hasNewName && !u.setAside && u.written.After(d.newest[u.hasLimits])
 		return !d.isOwn(u.stateFile) && !ofPredecessor
 	})
 }
@@ -124,8 +125,9 @@ func (d *Dir) awaitOthers() (serves bool) {
 	return true
 }
 
-// othersHaveMissing reports whether the cluster has what the missing files had. It has the keys if its counts go back
-// to before a file was written. Being a member is not enough, because all servers may have unusable files.
+// othersHaveMissing reports whether the cluster has what the missing files had. It has the keys if the counts of all
+// this node's partitions go back to before a file was written. Being a member is not enough, because the servers with
+// the other copies may have unusable files too.
 func (d *Dir) othersHaveMissing() bool {
 	for _, u := range d.missing {
 		if !u.hasLimits { // the servers that have the keys also have the published limits
