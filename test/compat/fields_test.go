@@ -141,6 +141,8 @@ func (v *tree) jsonStructs(t *testing.T) names {
 			}
 		}
 	}
+	// The client reads a decision without a struct, for speed.
+	all.add("client.Decision.decode").addAll(matches(`case "(\w+)":`, v.read(t, "client/decision.go")))
 	return all
 }
 
