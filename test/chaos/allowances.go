@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// This file restates the sections "Modes" and "Allowance pools" of docs/reference/bounds.md. It does not
+// This file restates the sections "Modes" and "Allowance pools" of docs/reference/guarantees.md. It does not
 // call the engine, because a mistake there would then move the bound too.
 
 // pool returns P.

@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah/internal/lib/envelope"
 )
 
-// total is a key with the fallback local or share, as the table in docs/reference/bounds.md sees it. All admissions
+// total is a key with the fallback local or share, as the table in docs/reference/guarantees.md sees it. All admissions
 // of the key together must stay within the sum of the rows that apply, whoever decided them.
 type total struct {
 	rate, burst  float64

@@ -41,7 +41,7 @@ type stalls struct{ timeouts, pauses int }
 // faults returns how many faults widen the bounds. One stall times out many requests, so together they count once.
 func (s stalls) faults() int { return s.pauses + min(s.timeouts, 1) }
 
-// A verdict prints measurements, and checks them against docs/reference/bounds.md.
+// A verdict prints measurements, and checks them against docs/reference/guarantees.md.
 type verdict struct {
 	out    io.Writer
 	broken bool

@@ -7,7 +7,7 @@ import (
 )
 
 // The bounds of an outage give each instance the whole limit or a new share, so they hide a fallback that breaks its
-// own rules. This file has the load and the checks for two such rules of docs/reference/bounds.md.
+// own rules. This file has the load and the checks for two such rules of docs/reference/guarantees.md.
 
 // floodOneInstance sends five times the rate of a new key for a minute.
 //
