@@ -16,7 +16,7 @@ func (rs *RuleSet) declareWidths(replaced *RuleSet) {
 			byLimit[u.name] = byLimit[u.name].Finest(rs.widthsOf(u))
 		}
 	}
-	rs.withdrawWidths = rs.node.Core().AddressWidths.Add(byLimit)
+	rs.withdrawWidths = rs.node.AddAddressWidths(byLimit)
 	if replaced != nil {
 		replaced.withdrawWidths()
 	}
