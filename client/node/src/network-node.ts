@@ -5,6 +5,7 @@ import { sleep } from "./clock.js";
 import {
   type Endpoint, type Exchange, type HttpResponse, lacksDescriptors, LOOKUP_PENDING, type Network, type SystemError,
 } from "./network.js";
+import { MAX_RESPONSE_SIZE, type Stream, Streams } from "./stream.js";
 
 // An import would compile to require, which does not exist once a bundler has put this code into an ES module.
 const dns = process.getBuiltinModule("node:dns");
@@ -16,8 +17,7 @@ const { urlToHttpOptions } = process.getBuiltinModule("node:url");
 
 // Nodes close idle connections after 2 minutes, and proxies usually after 1. A request that crosses the close is lost.
 const IDLE_MS = 30_000;
-// Far more than the response to a full batch. It protects against an address that is not a node.
-const MAX_RESPONSE_CHARS = 8 << 20;
+const UPGRADE = { Connection: "Upgrade", Upgrade: "jatah-batch" };
 
 /** Uses node:http, which costs a fraction of the CPU time of fetch. */
 export const nodeNetwork: Network = {
@@ -31,6 +31,7 @@ class NodeEndpoint implements Endpoint {
   readonly #prefix: string;
   // The application's global agent may use a proxy. An agent's idle sockets do not keep the process alive.
   readonly #agent: Agent;
+  readonly #streams: Streams;
 
   constructor(url: URL, timeoutMs: number) {
     this.#secure = url.protocol === "https:";
@@ -45,19 +46,57 @@ class NodeEndpoint implements Endpoint {
       autoSelectFamilyAttemptTimeout: Math.ceil(Math.min(Math.max(timeoutMs / 5, 10), 250)),
     });
     this.#agent.on("free", (socket: Socket) => socket.on("data", dropIdleSocket));
+    this.#streams = new Streams(timeoutMs);
   }
 
   request(path: string, headers: Record<string, string>, body: string | undefined): Exchange {
-    const request = (this.#secure ? https : http).request({
-      agent: this.#agent,
-      host: this.#target.hostname,
-      port: this.#target.port,
-      method: body === undefined ? "GET" : "POST",
-      path: this.#prefix + path,
-      headers,
-    });
+    const stream = path === "/v1/batch" ? this.#streams.get() : undefined;
+    if (!stream) return this.#send(path, headers, body);
+    return this.#sendOn(stream, body ?? "", () => this.#send(path, headers, body));
+  }
+
+  closeIdleConnections(): void {
+    for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
+    this.#streams.closeIdle();
+  }
+
+  /** Sends a batch on a stream, and by POST if the node has not acted on it. */
+  #sendOn(stream: Stream, batch: string, sendByPost: () => Exchange): Exchange {
+    let post: Exchange | undefined;
+    let background = false;
+    const answered = (text: string) => {
+      if (text) {
+        this.#streams.put(stream);
+        return { status: 200, headers: {}, text };
+      }
+      stream.close();
+      this.closeIdleConnections(); // the node may have closed them too, which the event loop is yet to notice
+      post = sendByPost();
+      if (background) post.unref();
+      return post.response;
+    };
+    const failed = (error: Error) => {
+      this.#streams.closeIdle(); // each would leave another batch uncertain
+      throw error;
+    };
+    return {
+      response: stream.exchange(batch).then(answered, failed),
+      get maybeSent() {
+        return post?.maybeSent ?? true;
+      },
+      abort: (reason) => (post ?? stream).abort(reason),
+      unref: () => (background = true),
+    };
+  }
+
+  #send(path: string, headers: Record<string, string>, body: string | undefined): Exchange {
+    const request = this.#begin(body === undefined ? "GET" : "POST", path, headers);
+    const requestUpgrade = () => this.#begin("GET", "/v1/stream", { ...headers, ...UPGRADE }).on("socket", unrefSocket);
     const exchange: Exchange = {
-      response: responseTo(request),
+      response: responseTo(request).then((response) => {
+        if (response.headers["jatah-stream"]) this.#streams.offered(requestUpgrade);
+        return response;
+      }),
       maybeSent: false,
       abort(reason) {
         request.emit("error", reason); // destroy reports nothing until the request has a socket
@@ -66,7 +105,6 @@ class NodeEndpoint implements Endpoint {
       unref: () => request.on("socket", unrefSocket),
     };
     request.on("socket", (socket) => {
-      socket.off("data", dropIdleSocket);
       if (socket.connecting) socket.once(this.#secure ? "secureConnect" : "connect", () => (exchange.maybeSent = true));
       else exchange.maybeSent = !socket.destroyed;
     });
@@ -74,8 +112,16 @@ class NodeEndpoint implements Endpoint {
     return exchange;
   }
 
-  closeIdleConnections(): void {
-    for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
+  #begin(method: string, path: string, headers: Record<string, string>): ClientRequest {
+    const request = (this.#secure ? https : http).request({
+      agent: this.#agent,
+      host: this.#target.hostname,
+      port: this.#target.port,
+      method,
+      path: this.#prefix + path,
+      headers,
+    });
+    return request.on("socket", (socket) => socket.off("data", dropIdleSocket));
   }
 }
 
@@ -125,7 +171,7 @@ function responseTo(request: ClientRequest): Promise<HttpResponse> {
       response.on("error", reject);
       response.on("data", (chunk: string) => {
         text += chunk;
-        if (text.length > MAX_RESPONSE_CHARS) response.destroy(new Error("the response is too large"));
+        if (text.length > MAX_RESPONSE_SIZE) response.destroy(new Error("the response is too large"));
       });
       response.on("end", () => resolve({ status: response.statusCode ?? 0, headers: response.headers, text }));
     });

@@ -14,10 +14,12 @@ import aiohttp
 from aiohttp.abc import AbstractResolver
 from yarl import URL
 
+from ._async_stream import Stream
 from ._cluster import BATCH_PATH, IDLE, MAX_UNBATCHED, Cluster, Failure, Lookup, Node, Request, Response, Steps, T
 from ._event_loop import Deadline, Scheduler
 from ._failures import failed_lookup, out_of_descriptors, rejects_tls
 from ._lookup import addresses, remember
+from ._streams import OFFER, Streams
 
 
 class Attempt(Deadline):
@@ -73,6 +75,11 @@ class Pool:
         self.batch_url = URL(node.url + BATCH_PATH)  # parsed once, because nearly all requests go there
         self.requests = 0  # in flight
         self.used_at = monotonic()
+        self.streams: Streams[Stream] = Streams()
+
+    async def close(self) -> None:
+        self.streams.close()
+        await self.session.close()
 
 
 def start_lookup(loop: asyncio.AbstractEventLoop, node: Node) -> "asyncio.Future[list[str] | Failure]":
@@ -126,7 +133,7 @@ class Transport:
         before = monotonic() - seconds
         idle = [address for address, pool in self._pools.items() if pool.requests == 0 and pool.used_at <= before]
         for pool in [self._pools.pop(address) for address in idle]:
-            await pool.session.close()
+            await pool.close()
 
     async def _close_with_loop(self) -> AsyncGenerator[None, None]:
         """asyncio.run closes all generators at its end, and asyncio has no other hook for that moment."""
@@ -150,7 +157,7 @@ class Transport:
     async def _send(self, request: Request) -> Response | Failure:
         end = self._scheduler.clock.now() + request.seconds
         if request.call.batch:
-            return await self._exchange(request, end)
+            return await self._send_on_stream(request, end) or await self._exchange(request, end)
         try:  # the node keeps half of the time, or a busy client would take it for stalled
             with Deadline(self._scheduler, end - request.seconds / 2):
                 await self._slots.acquire()
@@ -176,6 +183,8 @@ class Transport:
                     response = Response(raw.status, raw.headers, await raw.read(), self._cluster.leaves(raw.headers))
             if response.leave and self._pools.get(address) is pool:
                 del self._pools[address]
+            elif OFFER in response.headers and pool.streams.accept_offer():
+                self._scheduler.spawn(self._open_stream(pool.streams, *address))
             return response
         except (aiohttp.ClientError, OSError) as error:
             detail = f"{type(error).__name__}: {error}".removesuffix(": ")
@@ -188,7 +197,31 @@ class Transport:
             pool.requests -= 1
             pool.used_at = monotonic()
             if pool.requests == 0 and self._pools.get(address) is not pool:
-                await pool.session.close()
+                await pool.close()
+
+    async def _send_on_stream(self, request: Request, end: float) -> Response | Failure | None:
+        """Return None if the batch must go by POST."""
+        pool = self._pools.get((request.node, request.ip))
+        if not pool or not (stream := pool.streams.get()):
+            return None
+        pool.used_at, answer = monotonic(), b""
+        try:
+            with Deadline(self._scheduler, end):
+                answer = await stream.exchange(request.call.body or b"")
+        except OSError as error:
+            return Failure(repr(error), sent=True)
+        finally:
+            response = pool.streams.finish(stream, answer)
+        return response
+
+    async def _open_stream(self, streams: Streams[Stream], node: Node, ip: str) -> None:
+        cluster, stream, opened = self._cluster, Stream(self._scheduler.loop), False
+        try:
+            with suppress(OSError), Deadline(self._scheduler, self._scheduler.clock.now() + cluster.timeout):
+                await stream.open(node, ip, cluster.tls() if node.secure else None, cluster.headers)
+                opened = True
+        finally:
+            streams.opened(stream if opened else None)
 
     async def _open(self, address: tuple[Node, str]) -> Pool:
         if self._closer is None:

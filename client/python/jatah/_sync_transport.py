@@ -1,76 +1,19 @@
 """Performs steps with http.client, which reads no proxy from the environment and follows no redirect."""
 
 import http.client
-import select
 import socket
-import ssl
 import threading
 import time
 from collections import deque
-from functools import partial
 from typing import Any, cast
 
 from ._clock import Clock
 from ._cluster import IDLE, MAX_UNBATCHED, Cluster, Failure, Lookup, Node, Request, Response, Steps, T
+from ._connection import Connection, readable
 from ._failures import out_of_descriptors, rejects_tls
 from ._lookup import resolve
-
-
-def readable(sock: socket.socket, seconds: float) -> bool:
-    if not hasattr(select, "poll"):  # Windows. Elsewhere select fails for descriptors above 1023.
-        return bool(select.select([sock], [], [], seconds)[0])
-    poll = select.poll()
-    poll.register(sock, select.POLLIN)
-    return bool(poll.poll(seconds * 1000))
-
-
-class TimedResponse(http.client.HTTPResponse):
-    """Waits for its first byte by the Clock, until `end`. Only then does the socket's own timeout apply."""
-
-    def __init__(self, sock: socket.socket, method: str, clock: Clock, end: float) -> None:
-        super().__init__(sock, method=method)
-        self._sock, self._clock, self._end = sock, clock, end
-
-    def begin(self) -> None:
-        if not self._clock.wait(self._has_begun, self._end):
-            raise TimeoutError("timed out")
-        super().begin()
-
-    def _has_begun(self, seconds: float) -> bool:
-        if not readable(self._sock, seconds):
-            return False
-        if not isinstance(self._sock, ssl.SSLSocket):
-            return True
-        timeout = self._sock.gettimeout()
-        self._sock.settimeout(0)
-        try:
-            self.fp.peek(1)
-        except ssl.SSLWantReadError:  # TLS has messages of its own, such as the session tickets of a new connection
-            return False
-        finally:
-            self._sock.settimeout(timeout)
-        return True
-
-
-class Connection(http.client.HTTPConnection):
-    """Sends a request in one write. http.client would make two, which costs a system call and a packet more."""
-
-    def __init__(self, node: Node, sock: socket.socket) -> None:
-        super().__init__(node.host, node.port)
-        self.sock = sock
-        self._unsent: list[bytes] = []
-
-    def send(self, data: Any) -> None:
-        self._unsent.append(data)
-
-    def write(self, method: str, path: str, body: bytes | None, headers: dict[str, str]) -> None:
-        self.putrequest(method, path, skip_accept_encoding=True)
-        for name, value in headers.items():
-            self.putheader(name, value)
-        self.putheader("Content-Length", str(len(body or b"")))
-        self.endheaders()
-        self.sock.sendall(b"".join(self._unsent) + (body or b""))
-        self._unsent.clear()
+from ._streams import OFFER, Streams
+from ._sync_stream import Stream, upgrade
 
 
 class Transport:
@@ -82,6 +25,7 @@ class Transport:
         self._slots = threading.Semaphore(MAX_UNBATCHED)
         self._lock = threading.Lock()
         self._idle: dict[tuple[Node, str], deque[tuple[float, Connection]]] = {}  # oldest first
+        self._streams: dict[tuple[Node, str], Streams[Stream]] = {}
 
     def run(self, steps: Steps[T]) -> T:
         result: Any = None
@@ -106,6 +50,9 @@ class Transport:
                     idle.popleft()[1].close()
                 if not idle:
                     del self._idle[address]
+            for address, streams in list(self._streams.items()):
+                if streams.offered_at <= before:  # IDLE exceeds the lifetime of a stream
+                    self._streams.pop(address).close()
 
     def _resolve(self, node: Node) -> list[str] | Failure:
         """A lookup cannot be interrupted. Its time is forgiven if there is an address to try, even an earlier one."""
@@ -118,7 +65,7 @@ class Transport:
     def _send(self, request: Request) -> Response | Failure:
         end = self._clock.now() + request.seconds
         if request.call.batch:
-            return self._exchange(request, end)
+            return self._send_on_stream(request, end) or self._exchange(request, end)
         # The node keeps half of the time, or a busy client would take it for stalled.
         if not self._clock.wait(lambda step: self._slots.acquire(timeout=step), end - request.seconds / 2):
             return Failure("all connections are busy", sent=False, busy=True)
@@ -126,6 +73,23 @@ class Transport:
             return self._exchange(request, end)
         finally:
             self._slots.release()
+
+    def _send_on_stream(self, request: Request, end: float) -> Response | Failure | None:
+        """Return None if the batch must go by POST."""
+        streams = self._streams.get((request.node, request.ip))
+        if not streams or not (stream := streams.get()):
+            return None
+        sent, answer = False, b""
+        try:
+            stream.write(request.call.body or b"")
+            sent = True  # a node applies nothing of an incomplete frame
+            answer = stream.read(end)
+        except OSError as error:
+            if sent or isinstance(error, TimeoutError):
+                return Failure(repr(error), sent)
+        finally:
+            response = streams.finish(stream, answer)
+        return response
 
     def _exchange(self, request: Request, end: float) -> Response | Failure:
         node, call, address = request.node, request.call, (request.node, request.ip)
@@ -137,8 +101,7 @@ class Transport:
         try:
             connection.write(call.method, node.prefix + call.path, call.body, self._cluster.headers)
             sent = True  # a node applies nothing of an incomplete request
-            connection.response_class = cast(Any, partial(TimedResponse, clock=self._clock, end=end))
-            with connection.getresponse() as raw:
+            with connection.read(self._clock, end) as raw:
                 headers = {name.lower(): value for name, value in raw.getheaders()}
                 response = Response(raw.status, headers, raw.read(), self._cluster.leaves(headers))
             keep = connection.sock is not None and not response.leave
@@ -148,13 +111,34 @@ class Transport:
         finally:
             if not keep:
                 connection.close()
+        if keep and OFFER in headers and self._upgrade(connection, address, end):
+            return response
         with self._lock:
             if keep:
                 self._idle.setdefault(address, deque()).append((time.monotonic(), connection))
             elif response.leave:
                 for _, other in self._idle.pop(address, ()):
                     other.close()
+                if streams := self._streams.pop(address, None):
+                    streams.close()
         return response
+
+    def _upgrade(self, connection: Connection, address: tuple[Node, str], end: float) -> bool:
+        """Answer the offer of a stream, and report whether that has used up the connection.
+
+        The client has no thread for this, so the batch that has brought the offer lends a part of its spare time.
+        """
+        seconds = (end - self._clock.now()) / 4
+        with self._lock:
+            streams = self._streams.setdefault(address, Streams())
+            if seconds <= 0 or not streams.accept_offer():
+                return False
+        stream = None
+        try:
+            stream = upgrade(connection, address[0], self._cluster.headers, self._clock, seconds)
+        finally:
+            streams.opened(stream)
+        return True
 
     def _reuse(self, address: tuple[Node, str]) -> Connection | None:
         while True:
