@@ -52,6 +52,10 @@ var scenarios = []scenario{
 	{name: "host's network", run: hostNetwork},
 	{name: "CommonJS", run: commonJS, only: []string{"node"}},
 
+	// streams_test.go
+	{name: "streams", run: streams, unreleased: true},
+	{name: "dropped upgrade", run: droppedUpgrade, unreleased: true},
+
 	// fields_test.go
 	{name: "every field", run: everyField},
 

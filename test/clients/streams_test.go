@@ -82,12 +82,16 @@ func (t *tunnel) Write(b []byte) (int, error) {
 	return t.ReadWriteCloser.Write(b)
 }
 
+// Read never returns io.EOF, after which the proxy would keep the stream half open until an idle client closes it.
 func (t *tunnel) Read(b []byte) (int, error) {
 	n, err := t.ReadWriteCloser.Read(b)
 	if bytes.Contains(b[:n], []byte(`"results"`)) && t.proxy.loseNext.CompareAndSwap(true, false) {
 		return 0, io.ErrUnexpectedEOF
 	}
-	return n, err
+	if err != nil {
+		return n, io.ErrUnexpectedEOF
+	}
+	return n, nil
 }
 
 // Takes travel on a stream, and each counts once, however the stream ends.
@@ -140,7 +144,7 @@ func (s *scene) takeOnStreams(p *streamProxy) {
 	take("allowed")
 	awaitStream()
 
-	// A large answer arrives in pieces.
+	// A large batch has an answer of many reads.
 	calls := make([]op, 200)
 	for i := range calls {
 		calls[i] = op{Op: "take", Limit: "large", Key: client.Key{s.Name(), "batch"}, Cost: 1}

@@ -66,6 +66,30 @@ for (const [condition, requests] of [["node", 1], ["workerd", 3]]) {
   });
 }
 
+for (const greets of [true, false]) {
+  test(`the process exits with ${greets ? "an idle stream" : "an upgrade that hangs"}`, async (t) => {
+    const answer = JSON.stringify({ results: [{ allowed: true }] });
+    const last = JSON.stringify({ results: [{ allowed: false }] });
+    const frame = (text) => Buffer.concat([Buffer.from([0, 0, 0, text.length]), Buffer.from(text)]);
+    let hangs = false;
+    const server = createServer((_, response) => response.setHeader("Jatah-Stream", "true").end(hangs ? last : answer));
+    server.on("upgrade", (_, socket) => {
+      socket.on("end", () => socket.destroy()).on("data", () => socket.write(frame(last)));
+      hangs = !greets;
+      if (hangs) return;
+      socket.write("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: jatah-batch\r\n\r\n");
+      socket.write(frame("{}"));
+    });
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    t.after(() => server.close());
+    const script = `const addresses = ["127.0.0.1:${server.address().port}"];
+      const client = new (require("jatah").Client)({ addresses, timeoutMs: 60000 });
+      (async () => { while ((await client.take("api", "ada")).allowed); console.log("denied"); })();`;
+    const options = { cwd: new URL("..", import.meta.url), timeout: 25_000 };
+    assert.equal((await promisify(execFile)(process.execPath, ["-e", script], options)).stdout, "denied\n");
+  });
+}
+
 test("the process exits while a probe waits for its response", async (t) => {
   let calls = 0;
   const address = await listen(t, (request) => (++calls === 1 ? request.socket.destroy() : run.child.stdin.end()));

@@ -16,6 +16,7 @@ class FakeNode(ThreadingHTTPServer):
         self.address = f"{host}:{self.server_port}"
         self.calls = []  # the path and body of each request
         self.connections = []
+        self.streamed = []  # the connection and body of each batch on a stream
         self.mark = {}  # headers for each response
         self.decide = lambda take: ALLOWED
         threading.Thread(target=self.serve_forever, args=[0.01], daemon=True).start()
@@ -33,6 +34,20 @@ class Handler(BaseHTTPRequestHandler):
     def setup(self):
         super().setup()
         self.server.connections.append(self.connection)
+
+    def do_GET(self):
+        """Serve a stream."""
+        self.send_response_only(101)
+        self.end_headers()
+        self.write_frame({"seed": 1, "owns": ""})
+        while head := self.rfile.read(4):
+            body = json.loads(self.rfile.read(int.from_bytes(head, "big")))
+            self.server.streamed.append((self.connection, body))
+            self.write_frame({"results": [self.server.decide(take) for take in body["takes"]]})
+
+    def write_frame(self, body):
+        data = json.dumps(body).encode()
+        self.wfile.write(len(data).to_bytes(4, "big") + data)
 
     def do_POST(self):
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))

@@ -135,6 +135,33 @@ class HostTest(ScriptTest):
         """)
         self.assertEqual((len(node.calls), len(node.connections)), (6, 4))
 
+    def test_child_opens_its_own_streams_and_nothing_stays_open(self):
+        node = FakeNode(self)
+        node.mark = {"Jatah-Stream": "true"}
+        self.script(node, """
+            import asyncio, gc, os, warnings, jatah
+            warnings.simplefilter("always", ResourceWarning)
+            sync, other = jatah.Client(ADDRESS, timeout=30), jatah.AsyncClient(ADDRESS, timeout=30)
+            async def take(key):
+                for _ in range(3):
+                    assert sync.take("api", "sync " + key) and await other.take("api", "async " + key)
+                    await other._state().scheduler.drain()  # a stream is opened in the background
+            async def parent():
+                await take("parent")
+                if os.fork() == 0:
+                    warnings.simplefilter("ignore")  # about the parent's sockets
+                    asyncio.run(take("child"))
+                    os._exit(0)
+                assert os.wait()[1] == 0
+                await take("parent")
+            asyncio.run(parent())
+            sync.close()
+            del sync, other
+            gc.collect()
+        """)
+        uses = {(connection, body["takes"][0]["key"]) for connection, body in node.streamed}
+        self.assertEqual((len(node.streamed), len(uses), len(dict(uses))), (10, 4, 4))
+
     def test_loops_in_turn_and_in_threads_leave_nothing_open(self):
         self.script(FakeNode(self), """
             import asyncio, concurrent.futures, gc, jatah
