@@ -86,7 +86,9 @@ func TestKeysThatDifferInSpacesAreFoundAndToldApart(t *testing.T) {
 	h := hand{open(t, s, 1280, "light"), true}
 	lookUp := func(typed, text string) {
 		h.fill("#key-query", typed+kb.Enter)
-		h.until(`document.querySelector(".explanation h3")?.innerText.startsWith(` + quoted(text+" in api") + `)`)
+		// A closed dialog keeps its cards, which may be those of the same key.
+		h.until(`document.querySelector("#explain[open] .explanation h3")?.innerText.startsWith(` +
+			quoted(text+" in api") + `)`)
 		h.says(".explanation .chip", "denied now")
 		h.press(kb.Escape)
 		h.until(`location.search === ""`)
