@@ -54,8 +54,22 @@ func (k *keyTotals) call(ctx context.Context, l *jatah.Limiter, key string, rand
 	}
 }
 
+// takeAll adds the tokens of all requests if they pass, and otherwise a denial for each request that was denied.
+func (k *keyTotals) takeAll(ctx context.Context, n *jatah.Node, requests ...jatah.Request) {
+	result := n.TakeAll(ctx, requests)
+	for i, r := range requests {
+		switch {
+		case result.OK:
+			k.add(r.Limiter.Name(), r.Key, "tokens", r.Cost)
+		case result.Err == nil && !result.Decisions[i].OK:
+			k.add(r.Limiter.Name(), r.Key, "requests", 1)
+		}
+	}
+}
+
 // The limits make the nodes decide in every way: from cells, records, allowances, grants and cached denials, by
-// forwarding, under a parent, and by a block. The callers do not stop while a node closes, and a minute ends meanwhile.
+// forwarding, under a parent, by a guarantee, in a take-all, and by a block. The callers do not stop while a node
+// closes, and a minute ends meanwhile.
 func TestKeyLogsEqualWhatCallersSawInARollingRestart(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -65,6 +79,7 @@ func TestKeyLogsEqualWhatCallersSawInARollingRestart(t *testing.T) {
 			{Name: "slow", Rate: jatah.PerDay(100)},
 			{Name: "split", Rate: jatah.PerSecond(30), Mode: jatah.Split},
 			{Name: "child", Rate: jatah.PerSecond(1000), Parent: "total"},
+			{Name: "tenant", Rate: jatah.PerSecond(20), Parent: "total", Guaranteed: jatah.PerSecond(2)},
 			{Name: "total", Rate: jatah.PerSecond(60), Burst: 300},
 		}
 		time.Sleep(52 * time.Second)
@@ -77,13 +92,20 @@ func TestKeyLogsEqualWhatCallersSawInARollingRestart(t *testing.T) {
 		running, stop := context.WithCancel(t.Context())
 		var callers sync.WaitGroup
 		for host := 1; host <= 3; host++ {
-			for i, limit := range limits[:5] {
+			for i, limit := range limits[:6] {
 				callers.Go(func() {
 					random := rand.New(rand.NewPCG(scale.FirstSeed(), uint64(10*host+i)))
 					for running.Err() == nil {
-						l, _ := c.Node(host).Lookup(limit.Name)
+						n := c.Node(host)
+						l, _ := n.Lookup(limit.Name)
+						other, _ := n.Lookup(limits[random.IntN(6)].Name)
 						key := fmt.Sprint("k", random.IntN(1+random.IntN(5))) // k0 is the busiest
-						seen.call(t.Context(), l, key, random)
+						if other != l && random.IntN(2) == 0 {
+							seen.takeAll(t.Context(), n, jatah.Request{Limiter: l, Key: key, Cost: 1},
+								jatah.Request{Limiter: other, Key: key, Cost: 2})
+						} else {
+							seen.call(t.Context(), l, key, random)
+						}
 						time.Sleep(time.Duration(random.IntN(30_000)) * time.Microsecond)
 					}
 				})
