@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/internal/lib/decode"
 	"github.com/jatah-io/jatah/internal/lib/parallel"
 	"github.com/jatah-io/jatah/internal/node/inspector/overrides"
+	"github.com/jatah-io/jatah/internal/node/registry"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/internal/web/limitdecode"
@@ -32,7 +33,7 @@ type batchEntry struct {
 // putOverrides sets many overrides as putOverride would. It looks for no caveats, which take several lookups in the
 // cluster for each override, and for a prefix a scan of all keys.
 func (h *Handler) putOverrides(r *http.Request) (any, *problem) {
-	items, dryRun, p := readOverrideBatch(r)
+	items, options, p := readOverrideBatch(r)
 	if p != nil {
 		return nil, p
 	}
@@ -54,7 +55,7 @@ func (h *Handler) putOverrides(r *http.Request) (any, *problem) {
 	lists := slices.Collect(maps.Values(byLimit))
 	failures := make([]*problem, len(lists))
 	err := parallel.Each(r.Context(), batchWorkers, len(lists), func(ctx context.Context, i int) error {
-		failures[i] = h.setEntries(ctx, slices.DeleteFunc(lists[i], (*batchEntry).isRejected), dryRun)
+		failures[i] = h.setEntries(ctx, slices.DeleteFunc(lists[i], (*batchEntry).isRejected), options)
 		return nil
 	})
 	if p := cmp.Or(failures...); p != nil {
@@ -67,30 +68,35 @@ func (h *Handler) putOverrides(r *http.Request) (any, *problem) {
 }
 
 // readOverrideBatch returns each override as a document of its own, so that its errors concern no other.
-func readOverrideBatch(r *http.Request) (items []*object, dryRun bool, _ *problem) {
+func readOverrideBatch(r *http.Request) (items []*object, options registry.ImportOptions, _ *problem) {
 	b, p := readObject(r, `the batch, for example {"overrides":[{"limit":"api","key":"u1","block":true}]}`)
 	if p != nil {
-		return nil, false, p
+		return nil, options, p
 	}
 	root := b.Root(b.value, "")
-	list, flag := root.Field("overrides"), root.Field("dry_run")
-	known := 1
-	if flag.Given() {
+	list, known := root.Field("overrides"), 1
+	for name, option := range map[string]*bool{"dry_run": &options.DryRun, "keep_timed": &options.KeepTimed} {
+		flag := root.Field(name)
+		if !flag.Given() {
+			continue
+		}
+		if flag.Shape != decode.Bool {
+			return nil, options, badField(name, "%s must be true or false.", name)
+		}
+		*option = flag.Text == "true"
 		known++
 	}
 	switch {
 	case list.Shape != decode.Sequence || len(list.Items) > bodies.MaxOverridesPerCall:
-		return nil, false, badField("overrides", "overrides must be a list of at most %d.", bodies.MaxOverridesPerCall)
-	case flag.Given() && flag.Shape != decode.Bool:
-		return nil, false, badField("dry_run", "dry_run must be true or false.")
+		return nil, options, badField("overrides", "overrides must be a list of at most %d.", bodies.MaxOverridesPerCall)
 	case len(root.Members) != known:
-		return nil, false, badField("", "A field is unknown or repeated; this call accepts overrides and dry_run.")
+		return nil, options, badField("", "A field is unknown or repeated; use overrides, dry_run and keep_timed.")
 	}
 	return convert.All(list.Items, func(v decode.Value) *object {
 		item := &object{value: v}
 		item.Document = decode.Document{Place: b.Place, Problem: item.report}
 		return item
-	}), flag.Text == "true", nil
+	}), options, nil
 }
 
 // completeEntries gives the entries the key and the end that putOverride would. Only an address that rules would write
@@ -124,12 +130,12 @@ func (h *Handler) completeEntries(ctx context.Context, byLimit map[string][]*bat
 func sameKeys(a, b *spec.Override) bool { return a.Key == b.Key && a.Prefix == b.Prefix }
 
 // setEntries sets the entries of one limit. It returns a problem that is not the fault of an entry.
-func (h *Handler) setEntries(ctx context.Context, entries []*batchEntry, dryRun bool) *problem {
+func (h *Handler) setEntries(ctx context.Context, entries []*batchEntry, options registry.ImportOptions) *problem {
 	if len(entries) == 0 {
 		return nil
 	}
 	limit, list := entries[0].limit, convert.All(entries, func(e *batchEntry) spec.Override { return e.override })
-	results, err := h.node.Registry().ImportOverrides(ctx, limit, list, dryRun)
+	results, err := h.node.Registry().ImportOverrides(ctx, limit, list, options)
 	for i, e := range entries {
 		switch done := results[i]; {
 		case err != nil || done.Err != nil:

@@ -45,7 +45,12 @@ func (o *Override) Both() iter.Seq[*Override] {
 //
 // A timed override keeps the permanent one. A permanent override ends the timed one, unless it repeats what the key has
 // permanently, as a job does that copies all contracts every night.
-func (o Override) Over(old *Override) *Override {
+func (o Override) Over(old *Override) *Override { return o.set(old, false) }
+
+// Beneath is like Over, but a permanent override never ends the timed one.
+func (o Override) Beneath(old *Override) *Override { return o.set(old, true) }
+
+func (o Override) set(old *Override, keepTimed bool) *Override {
 	var timed, permanent *Override
 	for each := range old.InForce(o.At).Both() {
 		if each.Timed() {
@@ -62,7 +67,7 @@ func (o Override) Over(old *Override) *Override {
 	switch {
 	case o.Timed():
 		o.displaced = permanent
-	case timed != nil && permanent != nil && sameEffect(o.Override, permanent.Override):
+	case timed != nil && (keepTimed || permanent != nil && sameEffect(o.Override, permanent.Override)):
 		kept := *timed
 		kept.displaced = &o
 		return &kept

@@ -17,10 +17,16 @@ type Imported struct {
 	Unchanged bool  // the key had this override already
 }
 
+// ImportOptions are the options of [Registry.ImportOverrides].
+type ImportOptions struct {
+	DryRun    bool // change nothing
+	KeepTimed bool // a permanent override waits beneath a timed one, instead of ending it
+}
+
 // ImportOverrides is SetOverride for overrides that are independent: it leaves out the invalid ones and those that
-// would change nothing, and sets the others. It returns a result for each. With dryRun, it changes nothing.
+// would change nothing, and sets the others. It returns a result for each.
 func (r *Registry) ImportOverrides(
-	ctx context.Context, limit string, overrides []spec.Override, dryRun bool,
+	ctx context.Context, limit string, overrides []spec.Override, options ImportOptions,
 ) ([]Imported, error) {
 	results := make([]Imported, len(overrides))
 	for i, err := range r.inspector.UnmatchedBlocks(ctx, limit, overrides) {
@@ -35,15 +41,20 @@ func (r *Registry) ImportOverrides(
 			}
 			old := d.entry(name).InForce(d.now)
 			// What a stateless node has may be an earlier attempt, which no server has confirmed.
-			if results[i].Unchanged = holds(old, next.Override) && (dryRun || !r.core.Stateless); results[i].Unchanged {
+			results[i].Unchanged = holds(old, next.Override) && (options.DryRun || !r.core.Stateless)
+			if results[i].Unchanged {
 				continue
 			}
-			d.byName[name] = next.Over(old)
-			keepsOld := next.Timed() && old != nil && !old.Timed()
-			results[i].Replaced = old != nil && !keepsOld
+			entry := next.Over(old)
+			if options.KeepTimed {
+				entry = next.Beneath(old)
+			}
+			d.byName[name] = entry
+			isAdded := old == nil || old.Displaced() == nil && entry.Displaced() != nil
+			results[i].Replaced = !isAdded
 			changed = append(changed, o)
 		}
-		if dryRun {
+		if options.DryRun {
 			clear(d.byName)
 		}
 		return nil

@@ -32,7 +32,7 @@ func readOverrides(path string) ([]client.Override, error) {
 	defer file.Close()
 	var list struct {
 		bodies.OverridePage
-		Overrides []listedOverride `json:"overrides"`
+		Overrides overrideList `json:"overrides"`
 	}
 	text := &io.LimitedReader{R: plaintext.NewReader(file), N: maxOverridesFile + 1}
 	in := json.NewDecoder(text)
@@ -45,10 +45,26 @@ func readOverrides(path string) ([]client.Override, error) {
 	case err != nil:
 		return nil, fmt.Errorf("%s is not the output of `jatah override list --json`: %s",
 			path, userinput.Truncate(err.Error(), 200))
-	case list.Overrides == nil || list.Next != "" || in.More():
+	case list.Overrides == nil || list.Next != "" || !isAtEnd(in):
 		return nil, fmt.Errorf("%s is not one whole list, as `jatah override list --json` prints it", path)
 	}
 	return convert.All(list.Overrides, func(o listedOverride) client.Override { return *o.override }), nil
+}
+
+// isAtEnd reports whether only white space is left. Decoder.More would overlook all that follows a stray bracket.
+func isAtEnd(in *json.Decoder) bool {
+	_, err := in.Token()
+	return errors.Is(err, io.EOF)
+}
+
+type overrideList []listedOverride
+
+// UnmarshalJSON rejects a second list. It would replace the first, whose overrides would then be pruned.
+func (l *overrideList) UnmarshalJSON(text []byte) error {
+	if *l != nil {
+		return errors.New(`it has the field "overrides" twice`)
+	}
+	return json.Unmarshal(text, (*[]listedOverride)(l))
 }
 
 // A listedOverride ends the reading at the first entry that is no override, before a wrong file fills the memory.

@@ -41,7 +41,7 @@ func (im *overrideImport) send(ctx context.Context, list []client.Override) erro
 			for i, done := range outcomes {
 				im.count(&list[i], done)
 			}
-		case im.dryRun:
+		case im.dryRun, im.prune: // a single call has no dry run, and would end a timed override
 			return err
 		case isRejection(status), status == http.StatusInsufficientStorage: // an older node, or only some of them fit
 			if err := inParallel(ctx, list[:len(batch)], im.sendOne); err != nil {
@@ -73,7 +73,7 @@ func encodeBatch(list []client.Override) (batch []json.RawMessage, _ error) {
 
 // callBatch returns an outcome for each override of a batch, or an error. The status is that of [api.call].
 func (im *overrideImport) callBatch(ctx context.Context, batch []json.RawMessage) (_ []outcome, status int, _ error) {
-	body := map[string]any{"overrides": batch, "dry_run": im.dryRun}
+	body := map[string]any{"overrides": batch, "dry_run": im.dryRun, "keep_timed": im.prune}
 	r, err := im.node.exchange(ctx, http.MethodPut, overrideBatchPath, body, http.StatusOK)
 	var answer bodies.OverridesSet
 	if err == nil {

@@ -16,7 +16,7 @@ import (
 // so an override that someone sets during the import stays.
 func (im *overrideImport) removeUnwanted(ctx context.Context, listed []client.Override) error {
 	if len(im.prunable) == 0 {
-		fmt.Fprintln(im.log, "warning: the file names no limit, so nothing is pruned")
+		fmt.Fprintln(im.log, "warning: the file has no permanent override, so nothing is pruned")
 	}
 	for _, limit := range slices.Sorted(maps.Keys(im.prunable)) {
 		if !im.prunable[limit] { // the rejected entry may be meant for any of the overrides
@@ -24,7 +24,7 @@ func (im *overrideImport) removeUnwanted(ctx context.Context, listed []client.Ov
 		}
 	}
 	unwanted := slices.DeleteFunc(listed, func(o client.Override) bool {
-		return !im.prunable[o.Limit] || o.Block || isTimed(&o) || im.wanted[nameOf(&o)] || hasLostBytes(&o)
+		return !im.prunable[o.Limit] || !isContract(&o) || im.wanted[nameOf(&o)] || hasLostBytes(&o)
 	})
 	im.total += len(unwanted)
 	if !im.dryRun {
