@@ -71,6 +71,11 @@ func TestABatchOfOverridesNamesWhatItLeftAloneOrRewrote(t *testing.T) {
 		a.want(200, putBatch, rule, `"added","normalized":{"limit":"edge","key":"2001:db8::/56","rate":"9/h"}}`)
 		a.want(200, putBatch, rule, `"unchanged"`)
 		a.want(200, putBatch, strings.Replace(rule, "edge", "idle", 1), `"as_written":true`)
+		a.want(201, "PUT /v1/overrides", `{"limit":"api","key":"ada","rate":"90/h","for":"1h"}`)
+		for _, c := range []struct{ rate, result string }{{"7/h", bodies.Added}, {"8/h", bodies.Replaced}} {
+			a.want(200, putBatch, `{"keep_timed":true,"overrides":[{"limit":"api","key":"ada","rate":"`+c.rate+`"}]}`, c.result)
+			a.want(200, "GET /v1/overrides", "", `"90/h"`, c.rate)
+		}
 		for body, want := range map[string]string{
 			`{}`:                             "must be a list",
 			`{"overrides":[],"dry_run":"1"}`: "true or false",
