@@ -50,7 +50,7 @@ func (c *Client) dialStream(at int) *batchStream {
 	c.setHeaders(req, c.token.header())
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", web.StreamProtocol)
-	resp, err := c.http.Do(req) //nolint:bodyclose // the stream keeps the body
+	resp, err := c.http.Do(req)
 	if err != nil {
 		return nil
 	}

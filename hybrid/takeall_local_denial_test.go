@@ -63,6 +63,7 @@ func TestTheShortcutAgreesWithTakeAll(t *testing.T) {
 					u.e.BeginAll(u.ctx(), takes).Finish(u.ctx())
 					continue
 				}
+				//nolint:govet // an error is a difference too
 				if got := shortcut.Result(); !reflect.DeepEqual(got, want) {
 					t.Fatalf("step %d:\ngot  %#v\nwant %#v", step, got, want)
 				}
@@ -114,6 +115,7 @@ func TestTheShortcutDeniesAtEachNode(t *testing.T) {
 		var shortcut LocalTakeAll
 		u.check(!shortcut.Take(takes) && shortcut.Deny(), "the shortcut has not denied")
 		got, want := shortcut.Result(), u.e.BeginAll(u.ctx(), takes).Finish(u.ctx())
+		//nolint:govet // an error is a difference too
 		u.check(reflect.DeepEqual(got, want), "got %#v, want %#v", got, want)
 	}
 	home.w.sleep(3 * tick)

@@ -47,7 +47,7 @@ func Upgrade(w http.ResponseWriter, r *http.Request, serve func(*Stream)) bool {
 	if err != nil {
 		return false
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	_ = conn.SetReadDeadline(time.Now().Add(streamLifetime))
 	_ = conn.SetWriteDeadline(time.Now().Add(streamLifetime + writeTimeout))
 	defer context.AfterFunc(stop.stopping, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })()

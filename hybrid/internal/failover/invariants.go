@@ -24,7 +24,7 @@ func (t *Table) Unreported(r *owner.Request) (tokens int64, id any) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	if pending := p.backlogs[nameOf(r)]; pending != nil {
-		return pending.unconfirmed(), pending
+		tokens, id = pending.unconfirmed(), pending
 	}
-	return 0, nil
+	return tokens, id
 }

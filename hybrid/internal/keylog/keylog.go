@@ -159,7 +159,7 @@ func (l *Log) Flush(latest clock.Instant) {
 		l.size.Add(-tables[i].size)
 	}
 	others := map[string]*totals{}
-	for _, t := range tables {
+	for _, t := range &tables {
 		for i := range t.records {
 			r := &t.records[i]
 			l.write(r.attrs(string(t.keyOf(r))), &r.totals, latest)

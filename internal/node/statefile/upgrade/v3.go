@@ -130,7 +130,8 @@ func rewriteHead(r *record, lost Losses) {
 			h.numbers(h.next())
 		}
 	}
-	r.data, r.err = append(data, h.rest...), errors.Join(r.err, h.err) // the grants and the state are unchanged
+	data = append(data, h.rest...) // the grants and the state are unchanged
+	r.data, r.err = data, errors.Join(r.err, h.err)
 }
 
 // skipReservations passes over the secrets, the open reservations of the given number of varints, and the ended ones.

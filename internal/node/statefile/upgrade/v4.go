@@ -50,7 +50,8 @@ func from4(r *record, lost Losses) bool {
 		}
 		data = append(data, part...)
 	}
-	r.data = append(data, state...) // permits have no rates
+	data = append(data, state...) // permits have no rates
+	r.data = data
 	return true
 }
 
