@@ -11,8 +11,9 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// onPurpose names the difference of docs/reference/envoy.md that a call would meet, or returns "". Such a call is not
-// sent, because the counters would differ from then on. Only the peer is called, with a check that charges nothing.
+// onPurpose names the difference of docs/how-to/envoy-rate-limit.md that a call would meet, or returns "". Such a call
+// is not sent, because the counters would differ from then on. Only the peer is called, with a check that charges
+// nothing.
 func (c *comparison) onPurpose(ctx context.Context, e *episode, r *rls.RateLimitRequest) string {
 	probe := proto.CloneOf(r)
 	for _, d := range probe.Descriptors {

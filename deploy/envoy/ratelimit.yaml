@@ -1,4 +1,4 @@
-# The rules for envoy.yaml and istio.yaml, in the format of envoyproxy/ratelimit. See docs/reference/envoy.md.
+# The rules for envoy.yaml and istio.yaml, in the format of envoyproxy/ratelimit. See docs/how-to/envoy-rate-limit.md.
 domain: shop
 descriptors:
   - key: masked_remote_address # an IPv4 address, or the /64 of an IPv6 address

@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
-// fleet is the topology guide's setup: servers on the first hosts, and instances whose code defines the limits.
+// fleet is the recommended setup: servers on the first hosts, and instances whose code defines the limits.
 type fleet struct {
 	*testnode.Cluster
 	t     *testing.T

@@ -96,7 +96,7 @@ func startBalancedFleet(t *testing.T) *balancedFleet {
 
 // startProxy runs the guide's configuration, with the lab's addresses.
 func (f *balancedFleet) startProxy() {
-	config := regexp.MustCompile("(?m)^listen jatah\n[^`]*").FindString(repoText(f.t, "docs/how-to/topology.md"))
+	config := regexp.MustCompile("(?m)^listen jatah\n[^`]*").FindString(repoText(f.t, "docs/how-to/deploy.md"))
 	for i, seed := range f.seeds {
 		config = strings.ReplaceAll(config, fmt.Sprintf("10.0.0.%d:7946", i+1), seed)
 	}
