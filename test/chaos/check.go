@@ -6,12 +6,7 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/lib/envelope"
 )
-
-// tolerance is one token, for rounding at the ends of an interval.
-const tolerance = 1
 
 // events are the steps, and the pauses that the machine made.
 func (r *run) events() (all []event) {
@@ -35,14 +30,6 @@ func (r *run) events() (all []event) {
 	return all
 }
 
-// checkLimits checks the over-admission of all tracks.
-func (r *run) checkLimits() {
-	events := r.events()
-	for _, t := range slices.Concat(r.load.tracks, r.load.flashes) {
-		r.checkTrack(t, events)
-	}
-}
-
 // checkErrors checks that nodes without a fault gave no errors, except while the machine stalled.
 func (r *run) checkErrors() {
 	broken := make(map[string]int)
@@ -64,34 +51,6 @@ func (r *run) pausedAround(f failure) bool {
 	return slices.ContainsFunc(r.watch.paused, func(p event) bool {
 		return p.nodes[0] == f.node && p.overlaps(f.at-2*tryTimeout, f.at+tryTimeout)
 	})
-}
-
-// checkTrack checks the over-admission of one track.
-func (r *run) checkTrack(t *track, events []event) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	rate, burst := float64(t.rule.rate), float64(t.rule.burst)
-	missed := r.missedRecalls(t.local, allowance(t.rule.burst, r.o.Nodes))
-	beyond := envelope.Worst(t.parts.Owned, rate, burst, append(t.tolerances(events, r.o.Nodes), missed...)...)
-	who := "owners"
-	divisor := r.o.divisor(t.rule.fallback == "local")
-	if e := t.parts.BeyondShares(rate, burst, divisor); e.Tokens > beyond.Tokens {
-		beyond = e
-		who = "a share"
-	}
-	if t.rule.fallback != "wait" { // otherwise the owners have admitted everything
-		rows := r.rows(total{rate, burst, divisor, t.rule.hasAllowance(), t.fallbacks}, events)
-		if e := envelope.Worst(t.admitted, rate, burst, append(rows, missed...)...); e.Tokens > beyond.Tokens {
-			beyond = e
-			who = "all nodes together"
-		}
-	}
-	if beyond.Tokens > tolerance {
-		r.tooMuch++
-		r.brokenf("limit %s, key %s: %s admitted %.1f tokens too many, from %.3f s to %.3f s (%s)",
-			t.rule.name, t.key, who,
-			beyond.Tokens, beyond.From.Seconds(), beyond.To.Seconds(), r.around(beyond.From, beyond.To))
-	}
 }
 
 // around names the steps that an interval meets.

@@ -12,6 +12,9 @@ import (
 // afterEffects is how long after an event a call that has failed may still count.
 const afterEffects = 2 * tryTimeout
 
+// mostExamples is how many wrong responses the report describes.
+const mostExamples = 10
+
 // counterRules say when the events of one run may change a counter.
 type counterRules struct {
 	troubles []span // all events, and all stalls of the machine

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/lib/envelope"
 	"github.com/jatah-io/jatah/test/kit/netlab"
 )
 
@@ -192,7 +193,7 @@ func (b *injector) cut(ctx context.Context, length time.Duration, drops []netlab
 	pause(ctx, length)
 	dropped, err := b.c.lab.Apply()
 	b.note("%d packets dropped", dropped)
-	if err == nil && dropped == 0 && length > failOver {
+	if err == nil && dropped == 0 && length > 2*envelope.Lease {
 		return errors.New("chaos: the fault dropped no packet, so it has tested nothing")
 	}
 	return err

@@ -34,7 +34,7 @@ func rushLimits() []client.Limit {
 // rush simulates a user who goes from idle to the whole limit within one tick, at all nodes at once, which is the worst
 // case for allowances. The first wave must be admitted, and the second, which follows immediately, must be denied.
 func (r *run) rush(ctx context.Context, l client.Limit, rate bucket.Rate, cost int64, number int) {
-	u := newUser(l, rate, fmt.Sprintf("rush%d", number), len(r.c.nodes), r.load.now())
+	u := newUser(l, rate, fmt.Sprintf("rush%d", number))
 	u.request.Cost = cost
 	r.wave(ctx, u)
 	r.wave(ctx, u)
@@ -46,13 +46,10 @@ func (r *run) wave(ctx context.Context, u *user) {
 	ready := r.readyNodes()
 	calls := make([]call, len(ready))
 	results := make([][]client.Decision, len(ready))
-	requests := int(u.burst()) / int(u.request.Cost)
+	requests := int(u.least.Limit() / u.request.Cost)
 	var wg sync.WaitGroup
 	for i, n := range ready {
 		part := max(1, (requests+i)/len(ready)) // the parts add up to the limit, unless it is tiny
-		for range part {
-			u.send(time.Now().UnixNano())
-		}
 		wg.Go(func() {
 			calls[i] = call{span{from: r.load.now()}, n, n.troubled.Load() > 0}
 			take := client.Request{Limiter: u.request.limiter(n), Key: u.request.Key, Cost: u.request.Cost}
@@ -63,7 +60,6 @@ func (r *run) wave(ctx context.Context, u *user) {
 	wg.Wait()
 	for i, c := range calls {
 		for _, result := range results[i] {
-			u.shares[c.node.index].known = 0 // the node may have heard that the others took the rest
 			r.record(ctx, u, c, result)
 		}
 	}

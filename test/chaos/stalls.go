@@ -9,11 +9,11 @@ import (
 	"net/http"
 	"slices"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/lib/envelope"
 )
 
 const (
+	// forwardTimeout is how long nodes wait for an owner.
+	forwardTimeout = 50 * time.Millisecond
 	// shortestStall is how long an owner waits for a recall. A node that is silent for less time misses no timeout.
 	shortestStall = forwardTimeout / 2
 	// pingInterval is the pause between a node's answer and the next ping.
@@ -66,13 +66,6 @@ func (l *load) ping(ctx context.Context, n *node, conn net.Conn) {
 	}
 }
 
-// stalledAround reports whether a stall was measured during a request, or just before or after it.
-func (r *run) stalledAround(request span) bool {
-	return slices.ContainsFunc(r.load.stalls, func(s span) bool {
-		return s.meets(request.from-stallMargin, request.to+stallMargin)
-	})
-}
-
 // merged adds margins to stalls, and merges those that overlap then. The result is in order.
 func merged(stalls []span, before, after time.Duration) (all []span) {
 	byStart := func(a, b span) int { return cmp.Compare(a.from, b.from) }
@@ -87,29 +80,11 @@ func merged(stalls []span, before, after time.Duration) (all []span) {
 	return all
 }
 
-// stalled returns the part of the run in which a stall would excuse a denial.
+// stalled returns the part of the run that was near a stall.
 func (r *run) stalled() float64 {
 	var sum time.Duration
 	for _, s := range merged(r.load.stalls, stallMargin, stallMargin) {
 		sum += s.to - s.from
 	}
 	return sum.Seconds() / r.ended.Seconds()
-}
-
-// missedRecalls returns what the owner of a key may admit twice because a recall timed out in a stall. That is what
-// each node has admitted locally and may not have reported yet, up to its allowance. It concerns all nodes, because a
-// stalled owner misses all of their answers.
-func (r *run) missedRecalls(local []answer, allowance float64) (all []envelope.Tolerance) {
-	for _, s := range merged(r.load.stalls, reportLag, stallMargin) {
-		spent := make(map[int]float64)
-		for _, a := range local {
-			if a.meets(s.from, s.to) {
-				spent[a.node] += float64(a.Cost)
-			}
-		}
-		for _, tokens := range spent {
-			all = append(all, envelope.Tolerance{From: s.from, To: s.to, Tokens: min(tokens, allowance)})
-		}
-	}
-	return all
 }

@@ -3,40 +3,67 @@ package checked
 import (
 	"context"
 	"errors"
-	"math"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 	"github.com/jatah-io/jatah/internal/lib/envelope"
 	"github.com/jatah-io/jatah/test/kit/checker"
 	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
-// The checker of a cluster verifies the first promise: never more than the limit. For the second one see Users.
+// meters has the calls of a limit's keys, for package checker.
+type meters map[string][]*checker.Call
 
-// meter records the tokens that the whole cluster has allowed for one key.
-type meter struct {
-	rule       *bucket.Rule
-	admissions []checker.Admission
-	admitted   int64
-
-	owners   *meter        // the same without the tokens of fallback share
-	shares   float64       // the over-admission that fallback share may add: see allowShare
-	pooledAt time.Duration // the last admission that an acting owner may have decided; 0: none
-	outages  float64       // in which an acting owner may have decided
+// add records a decision. serves says that its process was ready, and has lived to pass the answer on.
+func (m meters) add(key string, when checker.Span, cost int64, d jatah.Decision, serves bool) {
+	// Usage reaches the owner with the next tick, and a new owner with the one after.
+	c := &checker.Call{Span: when, Tokens: cost, Settled: when.To + envelope.ReplicationLag, Tag: d.Source,
+		Fallback: serves && limittest.IsFallback(d.Source)}
+	if d.OK {
+		c.Outcome = checker.Allowed
+	} else if d.Err == nil && serves {
+		c.Outcome = checker.Denied
+	}
+	c.MayStay = when.To > when.From && (c.Fallback || d.Err != nil)
+	m[key] = append(m[key], c)
 }
 
-func (m *meter) admit(took time.Duration, cost int64) {
-	now := time.Now().UnixNano()
-	m.admissions = append(m.admissions, checker.Admission{Sent: now - int64(took), Done: now, Cost: cost})
-	m.admitted += cost
+// overAdmission returns the largest debt of a key, counting only the admissions of some sources.
+func (cc *Cluster) overAdmission(key string, counts func(jatah.Source) bool) float64 {
+	var admissions []checker.Admission
+	epoch := cc.Begin.UnixNano()
+	for _, c := range cc.meters[key] {
+		if c.Outcome == checker.Allowed && counts(c.Tag.(jatah.Source)) {
+			admissions = append(admissions, checker.Admission{Sent: epoch + int64(c.From), Done: epoch + int64(c.To),
+				Cost: c.Tokens})
+		}
+	}
+	return checker.OverAdmission(cc.rule, admissions)
 }
 
-func (m *meter) worst() float64 { return checker.OverAdmission(m.rule, m.admissions) }
+// history returns the history of a key. No fault may lose tokens of a slow quota. Called with cc.mu held.
+func (cc *Cluster) history(l jatah.Limit, rule *bucket.Rule, calls []*checker.Call) *checker.History {
+	h := &checker.History{Epoch: clock.At(cc.Begin), Bucket: checker.Bucket{Rules: []*bucket.Rule{rule}}, Calls: calls}
+	for _, span := range cc.faults {
+		f := checker.Fault{Span: span, Exact: l.Fallback == jatah.FallbackWait}
+		if rule.Retention() <= bucket.SlowRefill {
+			f.Lost = checker.All
+		}
+		h.Faults = append(h.Faults, f)
+	}
+	return h
+}
+
+func (cc *Cluster) expectRules(name string, h *checker.History) {
+	cc.T.Helper()
+	if violations := h.Violations(); len(violations) > 0 {
+		cc.T.Errorf("seed %d: %s: %v; faults: %v", cc.Seed, name, violations[0], cc.faults)
+	}
+}
 
 // Take asks for cost tokens at one host, waits for the decision and tells the checker.
 func (h *Host) Take(key string, cost int64) (d jatah.Decision) {
@@ -50,11 +77,11 @@ func (h *Host) Take(key string, cost int64) (d jatah.Decision) {
 	if mustDecide && errors.Is(d.Err, jatah.ErrUnavailable) {
 		cc.Problem("%s is ready and cannot decide a request", h.Name)
 	}
-	cc.decided(h, l, key, cost, d, cc.Now()-begin)
+	cc.decided(h, l, key, cost, d, cc.Now()-begin, ready)
 	return d
 }
 
-func (cc *Cluster) decided(h *Host, l *life, key string, cost int64, d jatah.Decision, took time.Duration) {
+func (cc *Cluster) decided(h *Host, l *life, key string, cost int64, d jatah.Decision, took time.Duration, ready bool) {
 	if h.life.Load() != l {
 		return // the process is gone: nobody gets this answer
 	}
@@ -72,127 +99,45 @@ func (cc *Cluster) decided(h *Host, l *life, key string, cost int64, d jatah.Dec
 	cc.offered++
 	cc.bySource[d.Source]++
 	cc.Slowest = max(cc.Slowest, took)
-	if d.OK && cost > 0 {
-		cc.admit(l, key, cost, d.Source, took)
-	}
-	if d.Source == jatah.SourceOwner {
-		delete(cc.spells, spell{l, key})
-	}
+	cc.meters.add(key, checker.Span{From: cc.Now() - took, To: cc.Now()}, cost, d, ready)
 	if cc.OnDecision != nil {
 		cc.OnDecision(h, key, d)
 	}
 }
 
-// admit tells the checker of tokens that passed. Called with cc.mu held.
-func (cc *Cluster) admit(l *life, key string, cost int64, source jatah.Source, took time.Duration) {
-	m := cc.meter(key)
-	if m.admit(took, cost); source == jatah.SourceFallback {
-		cc.allowShare(l, key)
-	} else {
-		m.owners.admit(took, cost)
-	}
-}
-
-func (cc *Cluster) meter(key string) *meter {
-	m := cc.meters[key]
-	if m == nil {
-		m = &meter{rule: cc.rule, owners: &meter{rule: cc.rule}}
-		cc.meters[key] = m
-	}
-	return m
-}
-
 // Admitted returns the tokens that were allowed for a key so far.
-func (cc *Cluster) Admitted(key string) int64 {
+func (cc *Cluster) Admitted(key string) (tokens int64) {
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
-	return cc.meter(key).admitted
+	for _, c := range cc.meters[key] {
+		if c.Outcome == checker.Allowed {
+			tokens += c.Tokens
+		}
+	}
+	return tokens
 }
 
 // OverAdmission is the worst that the checker saw, over all keys.
 func (cc *Cluster) OverAdmission() (x float64) {
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
-	for _, m := range cc.meters {
-		x = max(x, m.worst())
+	for key := range cc.meters {
+		x = max(x, cc.overAdmission(key, func(jatah.Source) bool { return true }))
 	}
 	return x
 }
 
-// spell is a time in which one process decides one key by fallback share.
-type spell struct {
-	life *life
-	key  string
-}
-
-// sharers is the number of nodes among which a node's fallback divides a limit.
-func sharers(i inspect.Info) float64 {
-	k := 0.0
-	for _, m := range i.Members {
-		if m.InView || m.Self {
-			k++
-		}
-	}
-	return k
-}
-
-// allowShare adds what the formula allows a node without an owner: ceil(b/K) when a spell begins, and then r/K.
-// K is 1 for one of two members that has no lease. Called with cc.mu held.
-func (cc *Cluster) allowShare(l *life, key string) {
-	last, ok := cc.spells[spell{l, key}]
-	if ok && last.at == cc.Now() {
-		return
-	}
-	info, m := l.node.Inspect().Info(), cc.meter(key)
-	k := sharers(info)
-	if k == 2 && info.Lease == 0 {
-		k = 1
-	}
-	if ok {
-		m.shares += PerSecond(cc.Limit) * (cc.Now() - last.at).Seconds() / k
-	}
-	if !ok || k < last.k {
-		m.shares += math.Ceil(float64(cc.rule.Limit()) / k)
-	}
-	if !ok {
-		last.began = cc.Now()
-	}
-	if cc.Now() < last.began+envelope.FailoverWindow {
-		cc.allowPools(m)
-	}
-	cc.spells[spell{l, key}] = shared{last.began, cc.Now(), k}
-}
-
-// allowPools counts the outages of a key, and adds r while an acting owner may decide beside another node.
-func (cc *Cluster) allowPools(m *meter) {
-	if gap := cc.Now() - m.pooledAt; m.pooledAt != 0 && gap < envelope.FailoverWindow {
-		m.shares += PerSecond(cc.Limit) * gap.Seconds()
-	} else {
-		m.outages++
-	}
-	m.pooledAt = cc.Now()
-}
-
-// shared is the first and the last admission of a spell.
-type shared struct {
-	began, at time.Duration
-	k         float64
-}
-
-// CheckOverAdmission checks the first promise for all keys. forgotten is the number of tokens that lost owners may have
-// allowed after their last backup. Owners may add no more than that. Owners and acting owners together may add
-// one burst for each failure, and the shares of the fallback come on top.
+// CheckOverAdmission applies the rules to all keys. forgotten is the scenario's budget: the tokens that owners and
+// their escrow may admit twice in its faults.
 func (cc *Cluster) CheckOverAdmission(forgotten float64) {
 	cc.T.Helper()
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
-	burst := float64(cc.rule.Limit())
-	slack := Tolerance
-	for key, m := range cc.meters {
-		byOwners, total := forgotten+slack, max(forgotten, m.outages*burst)+m.shares+slack
-		if m.owners.worst() > byOwners || m.worst() > total {
-			cc.T.Errorf("seed %d: %s: over-admission %.2f by owners and %.2f in all; promised are %.2f and %.2f",
-				cc.Seed, key, m.owners.worst(), m.worst(), byOwners, total)
+	for key, calls := range cc.meters {
+		cc.expectRules(key, cc.history(cc.Limit, cc.rule, calls))
+		byOwners := cc.overAdmission(key, func(s jatah.Source) bool { return s != jatah.SourceFallback })
+		if byOwners > forgotten+Tolerance {
+			cc.T.Errorf("seed %d: %s: owners admitted %.2f tokens too many, want %.2f", cc.Seed, key, byOwners, forgotten)
 		}
 	}
 }
@@ -201,30 +146,17 @@ func (cc *Cluster) CheckOverAdmission(forgotten float64) {
 // owner expires, and then an election, a new view and the handoffs follow.
 const FailoverTime = envelope.Lease + 500*time.Millisecond
 
-// disturb notes that a fault begins or ends now. Called with cc.mu held.
-func (cc *Cluster) disturb() { cc.calmAt = max(cc.calmAt, cc.Now()+FailoverTime) }
-
-// outOfReach says that a fault keeps a node from an owner that can decide for a key. Called with cc.mu held.
-func (cc *Cluster) outOfReach(n *jatah.Node, limit, key string) bool {
-	if cc.Now() < cc.calmAt {
-		return true
+// disturb notes that a fault begins or ends now. It lasts for as long as a link is down. Called with cc.mu held.
+func (cc *Cluster) disturb() {
+	end := cc.Now() + FailoverTime
+	if cc.linksAreDown {
+		end = 24 * time.Hour
 	}
-	if len(cc.droppedLinks) == 0 {
-		return false
+	if last := len(cc.faults) - 1; last >= 0 && cc.Now() <= cc.faults[last].To {
+		cc.faults[last].To = end
+	} else {
+		cc.faults = append(cc.faults, checker.Span{From: cc.Now(), To: end})
 	}
-	if n.Inspect().Info().Lease == 0 { // its table may be old
-		return true
-	}
-	owner, backup := limittest.OwnersOf(n, limit, key)
-	if l, _ := n.Lookup(limit); l.Limit().Fallback == jatah.FallbackWait && cc.droppedLinks[[2]string{owner, backup}] {
-		return true // no answer is confirmed
-	}
-	for _, h := range cc.Hosts {
-		if l := h.life.Load(); l != nil && h.Name == owner {
-			return cc.droppedLinks[[2]string{n.Name(), owner}] || l.node.Inspect().Info().Lease == 0
-		}
-	}
-	return false
 }
 
 // CheckCalm checks that all decisions were made from escrow or by the owner, and that none went beyond the limit.

@@ -1,4 +1,4 @@
-// Package checked runs a simulated cluster with one limit, and checks each decision against the guarantees.
+// Package checked runs a simulated cluster with one limit, and applies the rules of package checker to it.
 //
 // A test calls [Run], starts hosts, injects faults, and takes tokens through [Host.Take] or a generated load.
 package checked
@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/test/kit/checker"
 	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testnode"
@@ -42,14 +43,13 @@ type Cluster struct {
 	Done atomic.Bool
 
 	mu           sync.Mutex // guards what follows; never held while time passes
-	meters       map[string]*meter
+	meters       meters
 	offered      int
 	Slowest      time.Duration
 	bySource     map[jatah.Source]int
 	problems     []string
-	spells       map[spell]shared
-	calmAt       time.Duration                               // the last fail-over has ended by then
-	droppedLinks map[[2]string]bool                          // pairs of hosts with a dropped link in either direction
+	faults       []checker.Span // each until its failover has ended
+	linksAreDown bool
 	OnDecision   func(h *Host, key string, d jatah.Decision) // sees decisions; may be nil
 }
 
@@ -64,8 +64,7 @@ func RunWithSeed(t *testing.T, seed uint64, limit jatah.Limit, keys int, f func(
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		cc := &Cluster{T: t, Seed: seed, Begin: time.Now(), Limit: limit,
-			meters: map[string]*meter{}, bySource: map[jatah.Source]int{},
-			spells: map[spell]shared{}, droppedLinks: map[[2]string]bool{}, rule: ruleOf(t, limit)}
+			meters: meters{}, bySource: map[jatah.Source]int{}, rule: ruleOf(t, limit)}
 		for i := range keys {
 			cc.Keys = append(cc.Keys, fmt.Sprintf("key-%d", i))
 		}
@@ -143,7 +142,7 @@ func (cc *Cluster) Boot(h *Host) {
 func (cc *Cluster) DropLink(from, to *Host) {
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
-	cc.droppedLinks[[2]string{from.Name, to.Name}], cc.droppedLinks[[2]string{to.Name, from.Name}] = true, true
+	cc.linksAreDown = true
 	cc.Net.Cut(from.Addr, to.Addr)
 	cc.disturb()
 }
@@ -163,7 +162,7 @@ func (cc *Cluster) Heal() {
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
 	cc.Net.Heal()
-	clear(cc.droppedLinks)
+	cc.linksAreDown = false
 	cc.disturb()
 }
 
