@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// The bounds of an outage give each instance the whole limit or a new share, so they hide a fallback that breaks its
-// own rules. This file has the load and the checks for two such rules of docs/reference/guarantees.md.
+// This file has the load for two rules that an outage tests: a flood keeps to a node's share, and the owners count what
+// the fallback has admitted.
 
 // floodOneInstance sends five times the rate of a new key for a minute.
 //
@@ -57,8 +57,8 @@ func (s *simulation) checkFlood(u *user) {
 // processes. Without any, each key uses all instances.
 //
 // An owner deducts the refill since the first take from the report of each instance. For 100/day and 100 s, that is
-// 0.12 tokens each, so nine reports give the key a whole token. The bound of an outage allows that token, but
-// checkReplays does not. So only sticky keys may spend early, and the others must spend as the outage ends.
+// 0.12 tokens each, so nine reports give the key a whole token. checkReplays does not allow that
+// token. So only sticky keys may spend early, and the others must spend as the outage ends.
 func (s *simulation) spendDuringOutage(at ...*process) {
 	for i, part := range []int64{4, 2, 1} {
 		u := s.newUser("spender", "export", false)
@@ -78,7 +78,7 @@ func (s *simulation) spendDuringOutage(at ...*process) {
 // instance stops during an outage.
 //
 // So a key that got 50 tokens of 100/day from the fallback gets at most 50 more, plus the bound of a healthy cluster.
-// The refill adds less than one token, because that takes 14 minutes. checkDenials checks that the key gets no less.
+// The refill adds less than one token, because that takes 14 minutes. checkKey checks that the key gets no less.
 func (s *simulation) checkReplays() {
 	for _, u := range s.spenders {
 		q, began := s.release.quotas(u)[0], s.now()
@@ -88,7 +88,7 @@ func (s *simulation) checkReplays() {
 			got++
 		}
 		left := max(0, float64(q.burst)-replayed) + q.refill(u.history[0].sent, s.now())
-		if most := left + s.bound(u, periods{s.period()}, 0); float64(got) > most {
+		if most := left + float64(s.bucketOf(u, periods{s.period()}, 0).Excess); float64(got) > most {
 			s.fail("a key got %v tokens in an outage and %d after it, want at most %.2f after it\n%s",
 				replayed, got, most, u.story(s.now()))
 		}

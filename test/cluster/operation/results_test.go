@@ -6,26 +6,36 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
+// budgetSeeds are the first seeds, which the gate runs. Accuracy and latency during faults depend on luck, so they have
+// budgets for the sum of these seeds. Other seeds meet only the rules of package checker.
+const budgetSeeds = 10
+
 // results compares what the users of all seeds got with an exact limiter, and excuses nothing.
 type results struct {
 	mu     sync.Mutex
 	events map[string]*outcome
+
+	fixed      outcome // all events of the seeds that have budgets
+	fixedSeeds int
+	overdue    int // their requests that waited longer than the fourth promise allows
 }
 
 // outcome sums up one kind of event.
 type outcome struct {
 	count          int
 	denied, excess [4]ratio // by column
-	unchecked      ratio    // abusers who would have stayed within the bounds if all their requests had passed
 }
 
 type ratio struct{ part, whole float64 }
+
+func (r ratio) exceeds(percent float64) bool { return 100*r.part > percent*r.whole }
 
 func (r ratio) String() string {
 	switch percent := 100 * r.part / r.whole; {
@@ -54,21 +64,39 @@ func (all *results) add(s *simulation) {
 		for _, u := range s.users {
 			if slices.ContainsFunc(u.history, p.has) {
 				o.add(s, p, u)
+				if s.seed <= budgetSeeds {
+					all.fixed.add(s, p, u)
+				}
 			}
 		}
 	}
+	if s.seed <= budgetSeeds {
+		all.fixedSeeds++
+		all.overdue += s.overdue()
+	}
+}
+
+// overdue counts the requests that have waited for over 0.55 s, or 0.9 s with two keys, although they have a fallback.
+func (s *simulation) overdue() (n int) {
+	for _, u := range s.users {
+		l := s.first[u.limit]
+		for _, r := range u.history {
+			longest := 550 * time.Millisecond
+			if l.Parent != "" || r.bulk && l.Name == "api" {
+				longest = 900 * time.Millisecond
+			}
+			if l.Fallback != jatah.FallbackWait && r.status != 0 && r.done-r.sent > longest {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // has reports whether a request was answered in the period.
 func (p *period) has(r *request) bool { return r.status != 0 && r.done >= p.from && r.done < p.to }
 
 func (o *outcome) add(s *simulation, p *period, u *user) {
-	if u.kind == "abuser" && p.condition >= lostUsage {
-		o.unchecked.whole++
-		if problem, _ := s.findExcess(u, p.has); problem == "" {
-			o.unchecked.part++
-		}
-	}
 	l, column := s.first[u.limit], 0
 	if l.Mode == jatah.Split || l.Fallback == jatah.FallbackWait || l.Parent != "" { // they deny for other reasons
 		return
@@ -107,7 +135,7 @@ func (s *simulation) exactTokens(p *period, u *user) []float64 {
 			states[q.rule()] = bucket.State{}
 		}
 		for _, r := range u.history {
-			passes, now := p.has(r) || r.done < p.from && r.admitted(), s.unix(r.done)
+			passes, now := p.has(r) || r.done < p.from && r.admitted(), s.began.Add(r.done).UnixNano()
 			for rule, state := range states {
 				passes = passes && rule.Remaining(state, clock.Instant(now)) >= r.cost
 			}
@@ -125,9 +153,8 @@ func (s *simulation) exactTokens(p *period, u *user) []float64 {
 	return tokens
 }
 
-// report prints the table of docs/why/reliability.md, and fails if the bounds of a fault check too little.
+// report prints the table of docs/why/reliability.md, and checks the budgets.
 func (all *results) report(t *testing.T) {
-	const sample = 40 // fewer abusers may all have drawn wide bounds
 	fmt.Println("| event | times | rate, `local` | rate, `share` | daily quota, `local` | daily quota, `share` |")
 	fmt.Println("|---|--:|--:|--:|--:|--:|")
 	for _, event := range slices.Sorted(maps.Keys(all.events)) {
@@ -137,8 +164,23 @@ func (all *results) report(t *testing.T) {
 			fmt.Printf(" %v / %v |", o.denied[i], o.excess[i])
 		}
 		fmt.Println()
-		if o.unchecked.whole >= sample && o.unchecked.part > o.unchecked.whole/2 {
-			t.Errorf("%s: admitting everything would have passed for %v%% of the abusers", event, o.unchecked)
+	}
+	if all.fixedSeeds < budgetSeeds {
+		return
+	}
+	t.Logf("the first %d seeds: denied %v, excess %v", budgetSeeds, all.fixed.denied, all.fixed.excess)
+	for i, budget := range []struct {
+		column         string
+		denied, excess float64 // percent
+	}{
+		{"rate, local", 1, 125}, {"rate, share", 20, 15}, {"daily quota, local", 10, 35}, {"daily quota, share", 20, 25},
+	} {
+		denied, excess := all.fixed.denied[i], all.fixed.excess[i]
+		if denied.exceeds(budget.denied) || excess.exceeds(budget.excess) {
+			t.Errorf("%s: %v%% denied and %v%% excess, want at most %+v", budget.column, denied, excess, budget)
 		}
+	}
+	if all.overdue > 0 {
+		t.Errorf("%d requests have waited longer than promised", all.overdue)
 	}
 }
