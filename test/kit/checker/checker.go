@@ -2,7 +2,6 @@ package checker
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -17,11 +16,6 @@ import (
 //
 // Times are nanoseconds since the Unix epoch, and methods must be called in time order. The zero value is ready to use.
 type Checker struct {
-	// Lag is how late an owner may receive the usage of escrowed tokens, which begin to refill only then. Whole tokens
-	// that refill within Lag are therefore not considered available, and a wait may be too long by Lag. A limit of hours
-	// refills no whole token in that time and is checked exactly.
-	Lag time.Duration
-
 	Served        int      // admitted requests of keys within their limit
 	FalseDenials  int      // denied requests of keys within their limit
 	Excused       int      // false denials that the caller has chosen not to count
@@ -40,7 +34,6 @@ type Key struct {
 	exact     bucket.State // charged with what the cluster admitted
 	alone     bucket.State // decides by itself, as one node would
 	burst     float64      // at the start
-	margin    float64      // whole tokens that refill in Checker.Lag
 	pending   int64        // tokens of requests that have no answer yet
 	overLimit bool
 
@@ -49,16 +42,9 @@ type Key struct {
 
 // Key adds an unused key. The name appears in Examples.
 func (c *Checker) Key(name string, rule *bucket.Rule) *Key {
-	k := &Key{checker: c, name: name, rule: rule, margin: c.margin(rule), burst: float64(max(1, rule.Limit()))}
+	k := &Key{checker: c, name: name, rule: rule, burst: float64(max(1, rule.Limit()))}
 	c.keys = append(c.keys, k)
 	return k
-}
-
-func (c *Checker) margin(rule *bucket.Rule) (tokens float64) {
-	for _, r := range rule.Spec().Rates {
-		tokens = max(tokens, math.Floor(float64(r.Count)*float64(c.Lag)/float64(r.Per)))
-	}
-	return tokens
 }
 
 // Balance returns the tokens in the reference bucket.
@@ -66,34 +52,10 @@ func (k *Key) Balance(now int64) float64 {
 	return k.rule.Tokens(k.exact, clock.Instant(now))
 }
 
-// Change switches the key to a rule that differs only in its counts, as in [KeepUsage].
-func (k *Key) Change(now int64, rule *bucket.Rule) {
-	k.exact = KeepUsage(k.exact, now, k.rule, rule)
-	k.alone = KeepUsage(k.alone, now, k.rule, rule)
-	k.rule = rule
-	k.margin = k.checker.margin(rule)
-}
-
-// KeepUsage returns a state of the rule to that has used as many tokens as s has of the rule from. Both rules must be
-// a single bucket, or the same window. It does not call Rule.Convert, because a defect there would then go unnoticed.
-func KeepUsage(s bucket.State, now int64, from, to *bucket.Rule) bucket.State {
-	if !to.Linear() { // the state of a window is its count
-		return s
-	}
-	used := float64(from.Limit()) - from.Tokens(s, clock.Instant(now))
-	whole := math.Ceil(used)
-	// Only whole tokens can be charged, so charge them early enough for the excess fraction to have refilled.
-	perToken := to.Reset(to.Charge(bucket.State{}, clock.Instant(now), 1), clock.Instant(now))
-	return to.Charge(bucket.State{}, clock.Instant(now-int64((whole-used)*float64(perToken))), int64(whole))
-}
-
 // Send records a request. Admit, Deny or Excuse must follow. Until then the request counts as admitted, because the
 // cluster may decide requests in any order.
 func (k *Key) Send(now, cost int64) {
 	balance := k.Balance(now) - float64(k.pending)
-	if k.admitted > 0 {
-		balance -= k.margin
-	}
 	if balance < float64(cost) {
 		k.overLimit = true
 	}
@@ -115,7 +77,7 @@ func (k *Key) Admit(now, cost int64) {
 	}
 }
 
-// Excuse records a denial that does not count, because the key's owner was paused or dead, or the node was not ready.
+// Excuse records a denial that does not count, such as one by a fallback.
 func (k *Key) Excuse(cost int64) {
 	k.pending -= cost
 	if !k.overLimit {
@@ -136,7 +98,7 @@ func (k *Key) Deny(now, cost int64, wait time.Duration, where string) {
 	count := &c.FalseDenials
 	if k.overLimit {
 		count = &c.LongWaits
-		if wait-c.Lag <= exact {
+		if wait <= exact {
 			return
 		}
 	}

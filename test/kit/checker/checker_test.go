@@ -19,7 +19,6 @@ func TestVerdicts(t *testing.T) {
 	var k *checker.Key
 	admit := func(cost int64) { k.Send(0, cost); k.Admit(0, cost) }
 	deny := func(cost int64, wait time.Duration) { k.Send(0, cost); k.Deny(0, cost, wait, "") }
-	fast := func() { k.Change(0, rule(10, time.Second)) }
 	type verdict struct {
 		served, denied, excused, longWaits int
 		overAdmission, utilization         float64
@@ -37,12 +36,8 @@ func TestVerdicts(t *testing.T) {
 		{"too much", func() { admit(10); admit(5) }, verdict{1, 0, 0, 0, 5, 1.5}},
 		{"an excuse", func() { k.Send(0, 10); k.Excuse(10); admit(10) }, verdict{1, 0, 1, 0, 0, 1}},
 		{"overtaken", func() { k.Send(0, 6); admit(6); k.Deny(0, 6, 0, "") }, verdict{0, 0, 0, 0, 0, 1}},
-		{"within the lag", func() { fast(); admit(4); deny(6, 0) }, verdict{1, 0, 0, 0, 0, 0.4}},
-		{"beyond the lag", func() { fast(); admit(4); deny(4, 0) }, verdict{1, 1, 0, 0, 0, 1}},
-		{"an upgrade keeps the usage", func() { admit(4); k.Change(0, rule(20, 10*time.Hour)); admit(17) },
-			verdict{1, 0, 0, 0, 1, 21.0 / 4}},
 	} {
-		c := &checker.Checker{Lag: 200 * time.Millisecond}
+		c := new(checker.Checker)
 		k = c.Key("k", rule(10, 10*time.Hour))
 		tc.play()
 		got := verdict{c.Served, c.FalseDenials, c.Excused, c.LongWaits, c.OverAdmission, c.Utilization()}
