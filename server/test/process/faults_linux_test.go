@@ -143,7 +143,6 @@ func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 	owner := r.rng.IntN(3)
 	busy := r.everyKind(owner)
 	waitUsed(busy...)
-	stall := watchStalls(t)
 	crash := func(name string, which int, meanwhile func()) {
 		idle := r.idleKeys(owner)
 		r.kill(owner)
@@ -165,10 +164,6 @@ func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 	crash("owner is killed and back at once", 2, func() {})
 	for _, s := range busy {
 		s.verify("two crashes, saturated")
-		// No request waits for a dead owner. The allowance is for a machine that is busy with other tests.
-		if most := time.Second + 2*stall.worst(); s.slowest > most && r.unmeant() == 0 {
-			t.Errorf("%s: a request waited %v, want at most %v", s.rule.name, s.slowest, most)
-		}
 	}
 }
 

@@ -166,30 +166,3 @@ func (f *flood) admittedInLast(d time.Duration) int {
 	}
 	return n
 }
-
-// stalls is how long this machine did not run a goroutine of the test that was due.
-type stalls struct{ longest atomic.Int64 }
-
-// watchStalls looks for stalls until the test ends.
-func watchStalls(t *testing.T) *stalls {
-	s, done := &stalls{}, make(chan struct{})
-	t.Cleanup(func() { close(done) })
-	go func() {
-		const pace = 5 * time.Millisecond
-		tick := time.NewTicker(pace)
-		defer tick.Stop()
-		for last := time.Now(); ; {
-			select {
-			case <-done:
-				return
-			case <-tick.C:
-			}
-			now := time.Now()
-			s.longest.Store(max(s.longest.Load(), int64(now.Sub(last)-pace)))
-			last = now
-		}
-	}()
-	return s
-}
-
-func (s *stalls) worst() time.Duration { return time.Duration(s.longest.Load()) }
