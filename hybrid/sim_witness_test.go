@@ -2,6 +2,7 @@ package hybrid
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -241,8 +242,17 @@ func (s *simulation) expectOneDecider() {
 	}
 }
 
-// expectCopies checks that a cluster at rest has recovered: each backup has the usage that its owner has.
+// expectCopies checks that once the last grants have ended, each backup gets the usage that its owner has.
 func (s *simulation) expectCopies() {
+	for end := s.now + recovery; s.staleCopy() != ""; s.sleep(tick) {
+		if s.now > end {
+			s.t.Fatalf("%s: %s", checker.Recovery, s.staleCopy())
+		}
+	}
+}
+
+// staleCopy describes a key whose backup differs from its owner, or returns "".
+func (s *simulation) staleCopy() string {
 	for _, k := range s.keys {
 		if len(k.history) == 0 || !s.isDurable(k) {
 			continue
@@ -253,9 +263,10 @@ func (s *simulation) expectCopies() {
 		}
 		used, lasts := o.usageOf(k)
 		if copied, _ := o.backupOf(k).usageOf(k); copied != used && lasts > sec { // shorter usage needs no backup
-			s.t.Fatalf("%s: %s has counted %d tokens of %s, and its backup %d", checker.Recovery, o.name, used, k.name, copied)
+			return fmt.Sprintf("%s has counted %d tokens of %s, and its backup %d", o.name, used, k.name, copied)
 		}
 	}
+	return ""
 }
 
 // expectFallback checks that a take has followed the fallback of each of its keys, and that a node which has long been
