@@ -153,7 +153,7 @@ func (s *simulation) exactTokens(p *period, u *user) []float64 {
 	return tokens
 }
 
-// report prints the table of docs/why/reliability.md, and checks the budgets.
+// report prints the table of bench/results/operation.md, and checks the budgets.
 func (all *results) report(t *testing.T) {
 	fmt.Println("| event | times | rate, `local` | rate, `share` | daily quota, `local` | daily quota, `share` |")
 	fmt.Println("|---|--:|--:|--:|--:|--:|")
