@@ -28,6 +28,8 @@ var (
 	// ownPath matches a path into the repository, and otherDir a command that leaves its root.
 	ownPath  = regexp.MustCompile(`(?m)(?:^|[ =])(?:\./)?([\w.]+)((?:/[\w-]+(?:\.\w+)*)+)`)
 	otherDir = regexp.MustCompile(`(?:\bcd|go -C) ([\w/]+)`)
+	// madeDir matches the directory that a block fills with new credentials, which no clone has beforehand.
+	madeDir = regexp.MustCompile(`new-credentials\.sh (\S+)`)
 )
 
 // helps caches the help text of each subcommand.
@@ -62,6 +64,9 @@ func checkPaths(script string) error {
 	}
 	for _, m := range ownPath.FindAllStringSubmatch(script, -1) {
 		top, path := m[1], m[1]+m[2]
+		if made := madeDir.FindStringSubmatch(script); made != nil && strings.HasPrefix(path+"/", made[1]+"/") {
+			continue
+		}
 		if strings.Trim(top, ".") != "" && exists(top) && !exists(path) && !exists(dir+"/"+path) {
 			return fmt.Errorf("%s does not exist", path)
 		}
