@@ -75,7 +75,10 @@ class Streams(Generic[S]):
 
     def finish(self, stream: S, answer: bytes) -> Response | None:
         """Take a stream back after a batch. Without an answer, the others to that node are not trusted either."""
-        self._idle.append(stream)
+        if answer:
+            self._idle.append(stream)
+        else:
+            stream.close()  # another thread must never get it, or it could read a late answer as its own
         if self._closed or not answer:
             self._close_idle()
         return Response(200, {}, answer, leave=False) if answer else None
