@@ -42,7 +42,8 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) *problem {
 // serveFrames returns when the stream must end. It admits each frame anew, because the token or its limits may have
 // changed.
 func (h *Handler) serveFrames(stream *httpserver.Stream, r *http.Request) {
-	r = r.WithContext(context.WithValue(r.Context(), tokenKey{}, nil)) // the token may lose its limits too
+	ctx := context.WithoutCancel(r.Context())                  // a timeout around the API is meant for one request
+	r = r.WithContext(context.WithValue(ctx, tokenKey{}, nil)) // the token may lose its limits too
 	unsent := &bufferedWriter{header: http.Header{}}
 	for frame := stream.Next(); frame != nil; frame = stream.Next() {
 		admitted, ok := h.admit(unsent, r, RoleTake)

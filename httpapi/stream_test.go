@@ -178,6 +178,41 @@ func TestWhoGetsNoStream(t *testing.T) {
 	})
 }
 
+// What follows a refused upgrade is no frame, and what follows an accepted one is no request.
+func TestFramesAndRequestsAreNotConfused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t, Config{}, jatah.Limit{Name: "api", Rate: jatah.PerDay(10)})
+		ln, _ := servePort(t, a.h, 0)
+		post := "POST /v1/take?limit=api&key=k HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n"
+		expect.Equal(t, "answer to a request", openStream(t, ln, "").send([]byte(post)), "")
+
+		conn := ln.DialFrom("192.0.2.1:9")
+		defer conn.Close()
+		go io.WriteString(conn, upgrade+"Idempotency-Key: 1\r\n\r\n"+string(frameOf("\r\n\r\n"+post)))
+		answers, _ := io.ReadAll(conn)
+		expect.Equal(t, "rejections in "+string(answers), strings.Count(string(answers), "HTTP/1.1 400"), 2)
+		expect.Equal(t, "remaining", a.remaining("api", "k"), 10)
+	})
+}
+
+func TestAStreamOutlivesTheTimeoutOfItsRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartCluster(t, 3, testnode.Config{Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerDay(5)}}})
+		h := apiOf(t, c.Node(1), Config{}).h
+		ln, _ := servePort(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			ctx, cancel := context.WithTimeout(r.Context(), time.Second)
+			defer cancel()
+			h.ServeHTTP(w, r.WithContext(ctx))
+		}), 0)
+		stream := openStream(t, ln, "")
+		time.Sleep(2 * time.Second)
+		for _, key := range "abcdefghij" { // some have other owners
+			answer := stream.send(frameOf(strings.Replace(oneTake, `"k"`, `"`+string(key)+`"`, 1)))
+			expect.Equal(t, "allowed: "+answer, strings.Contains(answer, `"allowed":true`), true)
+		}
+	})
+}
+
 func TestAStreamSaysWhatItsNodeOwnsUntilThatIsCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := []jatah.Limit{perMinute("api", 100, 100), {Name: "login", Rate: jatah.PerDay(5)}}
