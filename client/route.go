@@ -22,6 +22,11 @@ const (
 	maxRouted = 256
 )
 
+// A laneError is the failure of a take that has gone only to its owner. It says nothing about the other nodes.
+type laneError struct{ error }
+
+func (e laneError) Unwrap() error { return e.error }
+
 // routedLimits has the limits that need the owner. It is safe for concurrent use.
 type routedLimits struct {
 	mu sync.Mutex // for writers
@@ -39,7 +44,7 @@ func (r *routedLimits) find(limit string) (hashed string, ok bool) {
 // add notes a limit. All are forgotten now and then, because their definitions may change.
 func (r *routedLimits) add(limit, hashed string) {
 	old := r.names.Load()
-	if _, known := r.find(limit); known || old != nil && len(*old) == maxRouted {
+	if _, known := r.find(limit); known || old != nil && len(*old) >= maxRouted {
 		return
 	}
 	r.mu.Lock()

@@ -272,38 +272,46 @@ func (r *routed) keyOf(owner int) client.Key {
 	}
 }
 
+// other returns a node that is not at the client's current address.
+func (r *routed) other() int {
+	before := r.ports[0].decided.Load()
+	r.Batch(r.t.Context(), []client.Request{{Limiter: r.Limiter("login"), Key: key("k")}}) // is never routed
+	if r.ports[0].decided.Load() > before {
+		return 1
+	}
+	return 0
+}
+
+// middleware returns a function that serves a request for a key, and returns its status.
+func (r *routed) middleware(fallback client.Fallback) func(client.Key) int {
+	h := r.Limiter("login").Middleware(client.MiddlewareConfig{
+		Fallback: fallback, OnError: func(*http.Request, error) {},
+		Key: func(r *http.Request) client.Key { return r.URL.Query()["k"] },
+	})(yes)
+	serve := func(k client.Key) int {
+		w := httptest.NewRecorder()
+		h.ServeHTTP(w, httptest.NewRequest("GET", "/?"+url.Values{"k": k}.Encode(), nil))
+		return w.Code
+	}
+	serve(key("learns the limit"))
+	return serve
+}
+
 // Only the batch that has reached the stalled owner is uncertain, and a middleware fails no request at all.
 func TestAStalledOwnerHoldsOneBatch(t *testing.T) {
 	t.Parallel()
 	r := startRouted(t, 3*time.Second)
-	before := r.ports[0].decided.Load()
-	r.Batch(t.Context(), []client.Request{{Limiter: r.Limiter("login"), Key: key("k")}}) // goes to the current address
-	stalled := 0
-	if r.ports[0].decided.Load() > before {
-		stalled = 1
-	}
+	stalled := r.other()
 	var owned [12]client.Key
 	for i := range owned {
 		owned[i] = r.keyOf(stalled)
 	}
-	serve := func(fallback client.Fallback) func(client.Key) int {
-		h := r.Limiter("login").Middleware(client.MiddlewareConfig{
-			Fallback: fallback, OnError: func(*http.Request, error) {},
-			Key: func(r *http.Request) client.Key { return r.URL.Query()["k"] },
-		})(yes)
-		return func(k client.Key) int {
-			w := httptest.NewRecorder()
-			h.ServeHTTP(w, httptest.NewRequest("GET", "/?"+url.Values{"k": k}.Encode(), nil))
-			return w.Code
-		}
-	}
-	local, deny := serve(client.FallbackLocal), serve(client.FallbackDeny)
-	local(key("learns the limit"))
+	local, deny := r.middleware(client.FallbackLocal), r.middleware(client.FallbackDeny)
 
 	p := r.ports[stalled]
 	p.stall.Lock()
 	defer p.stall.Unlock()
-	before = p.decided.Load()
+	before := p.decided.Load()
 	expect.Equal(t, "status without a local fallback", deny(owned[0]), 200)
 	var callers sync.WaitGroup
 	callers.Go(func() { expect.Equal(t, "status of the held request", local(owned[1]), 200) })
@@ -317,4 +325,33 @@ func TestAStalledOwnerHoldsOneBatch(t *testing.T) {
 	}
 	callers.Wait()
 	expect.Equal(t, "takes at the stalled node", p.decided.Load()-before, 1)
+}
+
+// In a quiet program no other node answers meanwhile, because none is asked.
+func TestAStalledOwnerIsNoOutage(t *testing.T) {
+	t.Parallel()
+	r := startRouted(t, 3*time.Second)
+	stalled := r.other()
+	local, deny := r.middleware(client.FallbackLocal), r.middleware(client.FallbackDeny)
+	r.ports[stalled].stall.Lock()
+	defer r.ports[stalled].stall.Unlock()
+	expect.Equal(t, "status of the held request", local(r.keyOf(stalled)), 200)
+	expect.Equal(t, "status of the next", deny(r.keyOf(stalled)), 200)
+}
+
+func TestATakeWithAShortDeadlineLeavesAStalledOwnerInTime(t *testing.T) {
+	t.Parallel()
+	r := startRouted(t, 10*patient)
+	stalled := r.other()
+	p, login, held, next := r.ports[stalled], r.Limiter("login"), r.keyOf(stalled), r.keyOf(stalled)
+	var caller sync.WaitGroup
+	defer caller.Wait()
+	p.stall.Lock()
+	defer p.stall.Unlock()
+	before := p.decided.Load()
+	caller.Go(func() { login.Take(t.Context(), held, 1) })
+	until(t, "the held take", func() bool { return p.decided.Load() > before })
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+	defer cancel()
+	expect.Equal(t, "error", login.Take(ctx, next, 1).Err, nil)
 }

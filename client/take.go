@@ -76,7 +76,10 @@ func (c *Client) take(ctx context.Context, t *take, other func(name string, valu
 // address, whatever it has tried last.
 func (c *Client) tryTake(ctx context.Context, t *take) (a attempt) {
 	if lane := c.laneFor(t); lane != nil {
-		if a = lane.submit(ctx, t); a.outcome != unsent {
+		if a = lane.submit(ctx, t); a.outcome == unknown {
+			a.err = laneError{a.err}
+		}
+		if a.outcome != unsent {
 			return a
 		}
 	}
