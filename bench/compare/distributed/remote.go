@@ -16,9 +16,9 @@ import (
 	"github.com/jatah-io/jatah/bench/compare/report"
 )
 
-const remoteDoc = `This suite calls three Jatah servers and one Redis over the loopback interface, without TLS or a disk.
-Under "known", 20,000 users take turns under 100/min. Under "new", each request has a new user under 5/day. Jatah keeps
-each key on two servers, and Redis keeps it once.
+const remoteDoc = `This suite calls three Jatah servers and one Redis over the loopback interface, without TLS or a
+disk. Under "known", 20,000 users take turns under 100/min. Under "new", each request has a new user under 5/day. Jatah
+keeps each key on two servers, and Redis keeps it once.
 
 Each caller calls again as soon as it has an answer. The peers take short turns, and a ratio compares two turns of one
 round. CPU time is that of the callers and the servers together, until the servers have sent their deltas and backups.
