@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/prometheus/common/model"
 	"go.yaml.in/yaml/v4"
 
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testca"
 )
@@ -52,7 +54,7 @@ func exports(t *testing.T) (page []byte, metrics map[string]exported) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	maps.Copy(families, familiesWithTLS(t))
+	maps.Copy(families, rareFamilies(t))
 	var ours []*dto.MetricFamily
 	metrics = map[string]exported{}
 	for name, f := range families {
@@ -77,14 +79,25 @@ func exports(t *testing.T) (page []byte, metrics map[string]exported) {
 	return page, metrics
 }
 
-// familiesWithTLS returns the metrics that only a node with TLS has.
-func familiesWithTLS(t *testing.T) map[string]*dto.MetricFamily {
+// rareFamilies returns the metrics that only a node with TLS has, or one with a flooded limit.
+func rareFamilies(t *testing.T) map[string]*dto.MetricFamily {
 	t.Helper()
 	a := testca.New(t, t.TempDir(), "ca.pem")
 	a.Sign("n1", time.Now().Add(time.Hour))
-	s := startServer(t, "--config", writeFile(t, a.Dir, "jatah.yaml", "tls: {cert_file: n1.pem, key_file: n1-key.pem}"))
+	const config = "tls: {cert_file: n1.pem, key_file: n1-key.pem}\nmax_keys: 100\nlimits: [{name: api, rate: 1/day}]"
+	s := startServer(t, "--config", writeFile(t, a.Dir, "jatah.yaml", config))
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.Pool()}, DisableKeepAlives: true}
-	resp, err := (&http.Client{Transport: transport}).Get("https://" + s.http + "/metrics")
+	web := &http.Client{Transport: transport}
+	api, err := client.New(client.Config{Addrs: []string{"https://" + s.http}, HTTP: web, Timeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	flood := make([]client.Request, 200)
+	for i := range flood {
+		flood[i] = client.Request{Limiter: api.Limiter("api"), Key: client.Key{strconv.Itoa(i)}, Cost: 1}
+	}
+	api.Batch(t.Context(), flood)
+	resp, err := web.Get("https://" + s.http + "/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +108,7 @@ func familiesWithTLS(t *testing.T) map[string]*dto.MetricFamily {
 		t.Fatal(err)
 	}
 	maps.DeleteFunc(families, func(name string, _ *dto.MetricFamily) bool {
-		return !strings.HasPrefix(name, "jatah_tls_")
+		return !strings.HasPrefix(name, "jatah_tls_") && name != "jatah_memory_flooded"
 	})
 	return families
 }
