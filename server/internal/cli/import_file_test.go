@@ -111,7 +111,7 @@ func TestOverrideImportReadsFilesAsTheyAreSaved(t *testing.T) {
 	for _, text := range []string{list, "\ufeff" + list + "\r\n", utf16File(list), old} {
 		got, err := readOverrides(tempFile(t, text))
 		expect.Equal(t, "error", err, nil)
-		expect.Equal(t, text, got, []client.Override{{Limit: "api", Key: "ü", Plan: "pro"}})
+		expect.Equal(t, text, got, []*client.Override{{Limit: "api", Key: "ü", Plan: "pro"}})
 	}
 	for entries, want := range map[string]string{
 		strings.Repeat("{},", 100_000) + "{}":                       "an entry needs a limit",

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/userinput"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/server/internal/plaintext"
@@ -24,7 +23,7 @@ const (
 )
 
 // readOverrides reads a whole list.
-func readOverrides(path string) ([]client.Override, error) {
+func readOverrides(path string) ([]*client.Override, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -48,7 +47,7 @@ func readOverrides(path string) ([]client.Override, error) {
 	case list.Overrides == nil || list.Next != "" || !isAtEnd(in):
 		return nil, fmt.Errorf("%s is not one whole list, as `jatah override list --json` prints it", path)
 	}
-	return convert.All(list.Overrides, func(o listedOverride) client.Override { return *o.override }), nil
+	return list.Overrides, nil
 }
 
 // isAtEnd reports whether only white space is left. Decoder.More would overlook all that follows a stray bracket.
@@ -57,44 +56,70 @@ func isAtEnd(in *json.Decoder) bool {
 	return errors.Is(err, io.EOF)
 }
 
-type overrideList []listedOverride
+type overrideList []*client.Override
 
-// UnmarshalJSON rejects a second list. It would replace the first, whose overrides would then be pruned.
+// UnmarshalJSON rejects a second list. It would replace the first, whose overrides would then be pruned. It stops at
+// the first entry that is no override, before a wrong file fills the memory.
 func (l *overrideList) UnmarshalJSON(text []byte) error {
 	if *l != nil {
 		return errors.New(`it has the field "overrides" twice`)
 	}
-	return json.Unmarshal(text, (*[]listedOverride)(l))
+	list := json.NewDecoder(bytes.NewReader(text))
+	if first, _ := list.Token(); first != json.Delim('[') {
+		return json.Unmarshal(text, (*[]*client.Override)(l)) // null, or an error that names the type
+	}
+	*l = overrideList{}
+	entries := newEntryParser()
+	var entry json.RawMessage
+	for list.More() {
+		if err := list.Decode(&entry); err != nil {
+			return err
+		}
+		o, err := entries.parse(entry)
+		if err != nil {
+			return err
+		}
+		*l = append(*l, o)
+	}
+	return nil
 }
 
-// A listedOverride ends the reading at the first entry that is no override, before a wrong file fills the memory.
-type listedOverride struct{ override *client.Override }
+// An entryParser parses the entries of a list, until one fails. They share a decoder, because a new one for each entry
+// would make more garbage than all the rest of the reading.
+type entryParser struct {
+	text    bytes.Reader
+	decoder *json.Decoder // reads text
+}
 
-// UnmarshalJSON rejects unknown fields, so that a misspelt "until" makes no block permanent.
-func (o *listedOverride) UnmarshalJSON(text []byte) error {
+func newEntryParser() *entryParser {
+	p := new(entryParser)
+	p.decoder = json.NewDecoder(&p.text)
+	p.decoder.DisallowUnknownFields() // so that a misspelt "until" makes no block permanent
+	return p
+}
+
+func (p *entryParser) parse(text []byte) (*client.Override, error) {
 	if len(text) > maxOverrideEntry {
-		return fmt.Errorf("an entry is larger than %d MiB", maxOverrideEntry>>20)
+		return nil, fmt.Errorf("an entry is larger than %d MiB", maxOverrideEntry>>20)
 	}
 	var entry struct {
 		client.Override
 		Until      string `json:"until"`
 		BillingDay int    `json:"billing_day"` // in the lists of earlier versions; it has no effect
 	}
-	in := json.NewDecoder(bytes.NewReader(text))
-	in.DisallowUnknownFields()
-	if err := in.Decode(&entry); err != nil {
-		return err
+	p.text.Reset(text)
+	if err := p.decoder.Decode(&entry); err != nil {
+		return nil, err
 	}
 	if entry.Limit == "" || entry.Key == nil && entry.Prefix == nil {
-		return fmt.Errorf("an entry needs a limit, and a key or a prefix: %s", text)
+		return nil, fmt.Errorf("an entry needs a limit, and a key or a prefix: %s", text)
 	}
 	if entry.Until != "" {
 		until, hasZone, err := sheet.Time(entry.Until, time.UTC)
 		if err != nil || !hasZone {
-			return fmt.Errorf("until is %q, want a time with a zone, such as 2027-01-01T00:00:00Z", entry.Until)
+			return nil, fmt.Errorf("until is %q, want a time with a zone, such as 2027-01-01T00:00:00Z", entry.Until)
 		}
 		entry.Override.Until = until
 	}
-	o.override = &entry.Override
-	return nil
+	return &entry.Override, nil
 }

@@ -29,7 +29,7 @@ func (im *overrideImport) checkSupport(ctx context.Context) error {
 }
 
 // send sets overrides in batches, and counts them.
-func (im *overrideImport) send(ctx context.Context, list []client.Override) error {
+func (im *overrideImport) send(ctx context.Context, list []*client.Override) error {
 	for len(list) > 0 {
 		batch, err := encodeBatch(list)
 		if err != nil {
@@ -39,7 +39,7 @@ func (im *overrideImport) send(ctx context.Context, list []client.Override) erro
 		switch {
 		case err == nil:
 			for i, done := range outcomes {
-				im.count(&list[i], done)
+				im.count(list[i], done)
 			}
 		case im.dryRun, im.prune: // a single call has no dry run, and would end a timed override
 			return err
@@ -56,10 +56,10 @@ func (im *overrideImport) send(ctx context.Context, list []client.Override) erro
 }
 
 // encodeBatch encodes the first overrides of a list: at least one, and as many as fit one call.
-func encodeBatch(list []client.Override) (batch []json.RawMessage, _ error) {
+func encodeBatch(list []*client.Override) (batch []json.RawMessage, _ error) {
 	size := 0
 	for i := range min(len(list), bodies.MaxOverridesPerCall) {
-		text, err := json.Marshal(&list[i])
+		text, err := json.Marshal(list[i])
 		if err != nil {
 			return nil, err
 		}
@@ -100,10 +100,10 @@ func (im *overrideImport) callBatch(ctx context.Context, batch []json.RawMessage
 }
 
 // sendOne sets an override with a call of its own, and counts it.
-func (im *overrideImport) sendOne(ctx context.Context, o client.Override) error {
+func (im *overrideImport) sendOne(ctx context.Context, o *client.Override) error {
 	status, answer, err := im.node.call(ctx, http.MethodPut, overridesPath, o, http.StatusOK, http.StatusCreated)
 	if status == http.StatusBadRequest || status == http.StatusNotFound {
-		im.count(&o, outcome{result: bodies.Rejected, reason: errtext.Message(err)})
+		im.count(o, outcome{result: bodies.Rejected, reason: errtext.Message(err)})
 		return nil
 	}
 	var set bodies.OverrideSet
@@ -117,6 +117,6 @@ func (im *overrideImport) sendOne(ctx context.Context, o client.Override) error 
 	if status == http.StatusCreated {
 		done.result = bodies.Added
 	}
-	im.count(&o, done)
+	im.count(o, done)
 	return nil
 }
