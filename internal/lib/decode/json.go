@@ -44,6 +44,9 @@ func placeOf(b []byte, end int) string {
 type jsonReader struct {
 	text []byte
 	at   int
+	// open has the members so far of the groups that are still open. Each group gets a copy of the right size when it
+	// closes, which saves growing a slice for each of the many small groups in a list.
+	open []Member
 }
 
 // value reads the next value.
@@ -53,10 +56,13 @@ func (r *jsonReader) value() (v Value) {
 	switch token[0] {
 	case '{':
 		v.Shape = Group
+		first := len(r.open)
 		for !r.closes() {
-			name := r.value()
-			v.Members = append(v.Members, Member{Name: name, Value: r.value()})
+			member := Member{Name: r.value(), Value: r.value()}
+			r.open = append(r.open, member)
 		}
+		v.Members = append(v.Members, r.open[first:]...)
+		r.open = r.open[:first]
 	case '[':
 		v.Shape = Sequence
 		for !r.closes() {
