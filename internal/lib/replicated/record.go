@@ -107,7 +107,13 @@ func firstPage(list []*record) []*record {
 
 // encodeRecords is a faster wire.Marshal.
 func encodeRecords(list []*record) []byte {
+	const fixed = 40 // the numbers, flags and lengths of a record take at most this many bytes
+	size := 0
+	for _, w := range list {
+		size += fixed + len(w.Name) + len(w.Value) + len(w.Later)
+	}
 	var out wire.Writer
+	out.Grow(size)
 	out.Array(len(list))
 	for _, w := range list {
 		group := out.Begin()

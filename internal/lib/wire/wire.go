@@ -16,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 	"unsafe"
 
@@ -60,6 +61,9 @@ func (w *Writer) Reset() { w.Truncate(0) }
 
 // Truncate keeps the first n bytes.
 func (w *Writer) Truncate(n int) { w.buf = w.buf[:n] }
+
+// Grow makes room for n more bytes, so that a long message is not copied again and again as it grows.
+func (w *Writer) Grow(n int) { w.buf = slices.Grow(w.buf, n) }
 
 // Bytes returns the encoded data, which is valid until the next Reset or Truncate.
 func (w *Writer) Bytes() []byte { return w.buf }
