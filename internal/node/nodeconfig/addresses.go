@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // CheckListen checks an address to listen on. An empty host means all interfaces.
@@ -16,7 +17,9 @@ func CheckListen(s string) error {
 }
 
 // hostName matches labels with dots between them. The last label is no number, so 10.0.0.256 does not match.
-var hostName = regexp.MustCompile(`^(\w[\w-]{0,62}\.)*(\d+-|\d*[A-Za-z_])[\w-]*\.?$`)
+var hostName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^(\w[\w-]{0,62}\.)*(\d+-|\d*[A-Za-z_])[\w-]*\.?$`)
+})
 
 // SplitAddress reads host:port.
 func SplitAddress(s string) (host string, port uint64, err error) {
@@ -29,7 +32,7 @@ func SplitAddress(s string) (host string, port uint64, err error) {
 		return "", 0, fmt.Errorf("%q has no port from 0 to 65535 after the colon", s)
 	}
 	ip, _ := netip.ParseAddr(host)
-	isName := len(host) <= 254 && hostName.MatchString(host)
+	isName := len(host) <= 254 && hostName().MatchString(host)
 	inBrackets := strings.HasPrefix(s, "[")
 	switch {
 	case host == "*":
@@ -67,7 +70,7 @@ func checkAdvertise(s string) error {
 }
 
 func checkJoin(s string) error {
-	if name, ok := strings.CutPrefix(s, "dns+srv://"); ok && hostName.MatchString(name) {
+	if name, ok := strings.CutPrefix(s, "dns+srv://"); ok && hostName().MatchString(name) {
 		return nil
 	}
 	host, port, err := splitPeer(s)
