@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
@@ -15,7 +16,8 @@ import (
 // because a restore makes garbage too. It leaves alone what the environment sets with GOMEMLIMIT or GOGC.
 //
 // It lowers GOGC while the node holds many keys. By default the heap doubles between collections, and records have no
-// pointers, so more collections cost little.
+// pointers, so more collections cost little. It raises GOGC while the heap is small, because a heap of 3 MiB would
+// otherwise be scanned after every 3 MiB of garbage.
 func tuneCollector(ctx context.Context, keys *budget.Budget, log *slog.Logger) {
 	setsLimit, setsPercent := os.Getenv("GOMEMLIMIT") == "", os.Getenv("GOGC") == ""
 	if setsLimit {
@@ -24,14 +26,23 @@ func tuneCollector(ctx context.Context, keys *budget.Budget, log *slog.Logger) {
 		log.Info("the garbage collector has a soft limit derived from max_memory; set GOMEMLIMIT to override it",
 			"max_memory", keys.MaxBytes(), "soft_limit", limit)
 	}
+	lastPercent := gcPercent(0, 0)
+	if setsPercent {
+		debug.SetGCPercent(lastPercent)
+	}
 	go func() {
 		heap := []metrics.Sample{
 			{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
-		lastLimit, lastPercent := softLimit(keys.MaxBytes(), 0), 100 // setting either stops the world
+		lastLimit := softLimit(keys.MaxBytes(), 0) // setting the limit or the percentage stops the world
 		for {
+			var collected <-chan struct{}
+			if setsPercent && lastPercent > 100 { // a restore or a flood outgrows a small heap in less than a second
+				collected = nextCollection()
+			}
 			select {
 			case <-ctx.Done():
 				return
+			case <-collected:
 			case <-time.After(time.Second):
 			}
 			metrics.Read(heap)
@@ -48,6 +59,14 @@ func tuneCollector(ctx context.Context, keys *budget.Budget, log *slog.Logger) {
 	}()
 }
 
+// nextCollection returns a channel that is closed after the next garbage collection.
+func nextCollection() <-chan struct{} {
+	done := make(chan struct{})
+	// The runtime may batch tiny objects that have no pointers, and then never runs their cleanups.
+	runtime.AddCleanup(new(*int), func(done chan struct{}) { close(done) }, done)
+	return done
+}
+
 // softLimit returns Go's soft memory limit for a bound on the bytes of keys. It adds a quarter, for garbage or for the
 // partitions of a failed node, and a fixed amount for everything but keys. A container needs 40 MiB more: for the
 // binary's code, and for what a flood allocates during one collection.
@@ -56,9 +75,13 @@ func tuneCollector(ctx context.Context, keys *budget.Budget, log *slog.Logger) {
 // collector would otherwise take half of the CPU, and free nothing.
 func softLimit(keys, inUse int64) int64 { return max(keys+keys/4+110<<20, inUse+64<<20) }
 
-// gcPercent allows as much garbage as the collector has to scan, and 8 MiB more. It goes in steps from 20 to 100.
+// gcPercent allows as much garbage as the collector has to scan, and 8 MiB more. It goes in steps of 10 from 20 to
+// 100, and then in steps of 100 to 400. It goes no higher, because Go's smallest heap is 4 MiB for each 100.
 func gcPercent(live, scanned uint64) int {
 	garbage := scanned + 8<<20
 	tenths := 10 * garbage / max(1, live)
+	if tenths >= 20 {
+		return 100 * int(min(4, tenths/10))
+	}
 	return 10 * int(min(10, max(2, tenths)))
 }
