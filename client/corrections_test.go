@@ -32,13 +32,11 @@ func TestRefundTakeCreditsNoLaterWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Algorithm: jatah.FixedWindow}
 		l := clientOfNode(t, client.Config{}, limit).Limiter("api")
-		old := time.Now()
-		l.Take(t.Context(), key("u1"), 40)
+		old, oldAt := l.Take(t.Context(), key("u1"), 40), time.Now()
 		time.Sleep(time.Minute + time.Second)
-		recent := time.Now()
-		l.Take(t.Context(), key("u1"), 50)
-		wantAllowed(t, "refund of the last window", l.RefundTake(t.Context(), key("u1"), 30, old), 50)
-		wantAllowed(t, "refund of this window", l.RefundTake(t.Context(), key("u1"), 30, recent), 80)
+		recent := l.Take(t.Context(), key("u1"), 50)
+		wantAllowed(t, "refund of the last window", l.RefundTake(t.Context(), key("u1"), 30, old, oldAt), 50)
+		wantAllowed(t, "refund of this window", l.RefundTake(t.Context(), key("u1"), 30, recent, time.Now()), 80)
 	})
 }
 

@@ -94,13 +94,11 @@ func TestRefundTakeCreditsNoLaterWindow(t *testing.T) {
 	limittest.RunAlone(t, testnode.Config{}, func(node *jatah.Node) {
 		for _, algorithm := range []jatah.Algorithm{jatah.FixedWindow, jatah.AnchoredWindow} {
 			l := limittest.Add(t, node, jatah.Limit{Name: string(algorithm), Rate: jatah.PerMinute(100), Algorithm: algorithm})
-			old := time.Now()
-			l.Take(t.Context(), "ada", 40)
+			old, oldAt := l.Take(t.Context(), "ada", 40), time.Now()
 			time.Sleep(time.Minute + time.Second)
-			recent := time.Now()
-			l.Take(t.Context(), "ada", 50)
-			limittest.WantAllowed(t, "refund of the last window", l.RefundTake(t.Context(), "ada", 30, old), 50)
-			limittest.WantAllowed(t, "refund of this window", l.RefundTake(t.Context(), "ada", 30, recent), 80)
+			recent := l.Take(t.Context(), "ada", 50)
+			limittest.WantAllowed(t, "refund of the last window", l.RefundTake(t.Context(), "ada", 30, old, oldAt), 50)
+			limittest.WantAllowed(t, "refund of this window", l.RefundTake(t.Context(), "ada", 30, recent, time.Now()), 80)
 		}
 	})
 }

@@ -19,8 +19,19 @@ export interface WaitOptions extends Usage {
 }
 
 export interface RefundOptions extends Usage {
-  /** The value of Date.now() before the take. If the take's window has ended, the refund then credits no later one. */
-  takenAt?: number;
+  /** The take, and Date.now() when it returned. If its window has ended, the refund then credits no later one. */
+  taken?: { decision: Decision; at: number };
+}
+
+/** Returns the fields of a refund that describe its take. */
+function describeTake({ taken }: RefundOptions): object {
+  if (taken == null) return {};
+  const { decision, at } = taken;
+  if (decision?.allowed == null || !Number.isSafeInteger(at)) {
+    throw new InvalidError("taken must be { decision, at }, with the result of the take and Date.now()");
+  }
+  const ago = Math.max(1, Date.now() - at); // 0 would name no take
+  return { ago_ms: ago, reset_after_ms: decision.resetAfterMs ?? undefined, delay_ms: decision.delayMs };
 }
 
 const USAGE = ["cost", "plan", "quota"];
@@ -81,11 +92,8 @@ export class BaseClient {
 
   /** Returns tokens, up to the burst. Like a take, it is retried only if it certainly was not applied. */
   async refund(limit: string, key: Key, options: RefundOptions = {}): Promise<Decision> {
-    checkOptions("refund", options, [...USAGE, "takenAt"]);
-    const { takenAt } = options;
-    if (takenAt != null && !Number.isSafeInteger(takenAt)) throw new InvalidError("takenAt must come from Date.now()");
-    const age = takenAt == null ? {} : { ago_ms: Math.max(1, Date.now() - takenAt) }; // 0 would name no take
-    return this.#correct("refund", { ...takeBody(limit, key, options), ...age });
+    checkOptions("refund", options, [...USAGE, "taken"]);
+    return this.#correct("refund", { ...takeBody(limit, key, options), ...describeTake(options) });
   }
 
   /** Charges a cost afterwards, even if that leaves the key in debt. It is retried like a refund. */

@@ -130,10 +130,13 @@ test("a refund says how old its take is", async (t) => {
   t.after(() => server.close().closeAllConnections());
   const client = new clients["node:http"]({ addresses: [`127.0.0.1:${server.address().port}`] });
   t.mock.method(Date, "now", () => 5000);
-  for (const takenAt of [2000, 5000, undefined]) await client.refund("api", "a", { takenAt });
+  const decision = { allowed: true, resetAfterMs: 7000 };
+  for (const taken of [{ decision, at: 2000 }, { decision, at: 5000 }, undefined]) {
+    await client.refund("api", "a", { taken });
+  }
   assert.deepEqual(
-    bodies.map((body) => body.ago_ms),
-    [3000, 1, undefined],
+    bodies.map((body) => `${body.ago_ms} ${body.reset_after_ms}`),
+    ["3000 7000", "1 7000", "undefined undefined"],
   );
-  await assert.rejects(client.refund("api", "a", { takenAt: "today" }), { name: "InvalidError" });
+  await assert.rejects(client.refund("api", "a", { taken: decision }), { name: "InvalidError" });
 });
