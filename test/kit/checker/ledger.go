@@ -119,9 +119,26 @@ func (h *History) bestCase(rule *bucket.Rule) *ledger {
 	for _, f := range h.Faults {
 		if !f.Exact {
 			entries = append(entries, entry{Span: Span{f.To, f.To}, tokens: -f.Lost, loss: true})
+		} else if rule.Linear() {
+			entries = append(entries, h.refilledApart(f, rule))
 		}
 	}
 	return newLedger(h.Epoch, rule, true, entries)
+}
+
+// refilledApart returns what a key can gain from the failed takes of an exact fault. An owner that is cut off may have
+// counted them in a record that no other node has. That record refills beside the one of the next owner until the two
+// are merged, and the takes are then refunded in full. So up to their tokens, the refill of that time counts twice.
+func (h *History) refilledApart(f Fault, rule *bucket.Rule) entry {
+	span, tokens := Span{f.To, f.To}, int64(0)
+	for _, c := range h.Calls {
+		if c.MayReturn && c.Outcome == Unknown && f.Meets(c.Span) {
+			span.From = min(span.From, c.From)
+			tokens += c.Tokens
+		}
+	}
+	refill := int64(math.Ceil(rule.PerSecond() * (span.To - span.From).Seconds()))
+	return entry{Span: span, tokens: -min(tokens, refill)}
 }
 
 // answeredBy returns when the calls that were sent before a time have all been answered. They may precede a charge.

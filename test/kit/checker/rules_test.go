@@ -81,6 +81,36 @@ func TestRules(t *testing.T) {
 	}
 }
 
+// A key of 100/100s is emptied at 10 s, just after a take has failed. It has refilled 20 tokens at 30 s.
+func TestAFailedTakeRefillsAtAnOwnerThatIsCutOff(t *testing.T) {
+	rule, err := bucket.Parse("100/100s")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const start, end, later = 10 * time.Second, 20 * time.Second, 30 * time.Second
+	for name, c := range map[string]struct {
+		outcome      Outcome
+		tokens, want int64
+	}{
+		"the refill of the fault": {Unknown, 50, 30},
+		"at most the take":        {Unknown, 3, 23},
+		"a denial gains nothing":  {Denied, 50, 20},
+	} {
+		for _, taken := range []int64{c.want, c.want + 1} {
+			h := History{Bucket: Bucket{Rules: []*bucket.Rule{rule}},
+				Faults: []Fault{{Span: Span{start, end}, Exact: true}},
+				Calls: []*Call{
+					{Span: Span{start, start}, Tokens: c.tokens, Outcome: c.outcome, MayReturn: true, Settled: end},
+					{Span: Span{start, start}, Tokens: 100, Outcome: Allowed},
+					{Span: Span{later, later}, Tokens: taken, Outcome: Allowed},
+				}}
+			if got := h.Violations(); (len(got) > 0) != (taken > c.want) {
+				t.Errorf("%s: got %v for a take of %d, want a limit of %d", name, got, taken, c.want)
+			}
+		}
+	}
+}
+
 func TestDeciders(t *testing.T) {
 	first := Claim{Node: "a", Partition: 1, Cluster: 1, Epoch: 5}
 	for name, c := range map[string]struct {
