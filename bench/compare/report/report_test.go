@@ -4,6 +4,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/fstest"
 
@@ -23,8 +24,8 @@ func TestPublish(t *testing.T) {
 		t.Fatal(err)
 	}
 	suite := Suite{
-		Name: "demo", Doc: "What it is.", Chart: func(Set) string { return "<svg/>" },
-		Summary: Summary{Conditions: "One key.", Peers: []string{"ours"}, Columns: []Column{{"time", "hot", "ns"}}},
+		Name: "demo", Doc: "What\nit is.", Chart: func(Set) string { return "<svg/>" },
+		Summary: Summary{Conditions: "One\nkey.", Peers: []string{"ours"}, Columns: []Column{{"time", "hot", "ns"}}},
 	}
 	set := Set{
 		{"hot", "ours", "ns", 30, "alone"}, {"hot", "ours", "ns", 20, "alone"}, {"hot", "ours", "ns", 21, "alone"},
@@ -64,6 +65,21 @@ A cell has the median and the range of the rounds.
 			t.Fatal(err)
 		}
 		expect.Equal(t, name, string(got), want)
+	}
+}
+
+func TestWrapFillsOnlyProse(t *testing.T) {
+	full := strings.Repeat("µ", width-2)
+	for text, want := range map[string]string{
+		"a\nb\n\nc\n":                 "a b\n\nc\n",
+		full + " a b":                 full + " a\nb",
+		full + " 1\u00a0000":          full + "\n1\u00a0000",
+		"- " + full + " a\n  b\n- c":  "- " + full + "\n  a b\n- c",
+		"- a\n\n" + full + " bc":      "- a\n\n" + full + "\nbc",
+		"# " + full + " a\nb":         "# " + full + " a\nb",
+		"| " + full + " a |\n|---|\n": "| " + full + " a |\n|---|\n",
+	} {
+		expect.Equal(t, text, wrap(text), want)
 	}
 }
 

@@ -22,7 +22,7 @@ func (s Suite) Page(m Meta, set Set) string {
 	if notes := noted.distinct(func(one Sample) string { return one.Peer + ": " + one.Note }); notes != nil {
 		page += "\n- " + strings.Join(notes, "\n- ") + "\n"
 	}
-	return page
+	return wrap(page)
 }
 
 // Publish replaces the suite's page, its chart and the quotes of its summary in the repository at root.
@@ -42,7 +42,7 @@ func (s Suite) Publish(root string, m Meta, set Set) error {
 		if _, after, ok := strings.Cut(rest, endOfQuote); ok {
 			up := strings.Repeat("../", strings.Count(name, "/"))
 			source := fmt.Sprintf("\n[Measured at %s](%s%s.md).\n", m.Commit, up, stem)
-			files[name] = before + begin + s.Summary.markdown(set) + source + endOfQuote + after
+			files[name] = before + begin + wrap(s.Summary.markdown(set)) + source + endOfQuote + after
 		}
 	}
 	for name, text := range files {
