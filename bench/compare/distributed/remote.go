@@ -18,7 +18,8 @@ import (
 
 const remoteDoc = `This suite calls three Jatah servers and one Redis over the loopback interface, without TLS or a
 disk. Under "known", 20,000 users take turns under 100/min. Under "new", each request has a new user under 5/day. Jatah
-keeps each key on two servers, and Redis keeps it once.
+keeps each key on two servers, and Redis keeps it once. The Go client sends its takes on streams, and those of new users
+straight to their owners.
 
 Each caller calls again as soon as it has an answer. The peers take short turns, and a ratio compares two turns of one
 round. CPU time is that of the callers and the servers together, until the servers have sent their deltas and backups.
@@ -45,7 +46,7 @@ func Remote() report.Suite {
 		Modules: append(modules[:2:2], "github.com/redis/rueidis"),
 		Summary: report.Summary{
 			Conditions: "Three Jatah servers against one Redis. The first four columns are decisions per CPU second of " +
-				"callers and\nservers together, as a multiple of `redis_rate`. The last is the median latency, where " +
+				"callers and servers together, as a multiple of `redis_rate`. The last is the median latency, where " +
 				"lower is better.",
 			Peers: []string{redisRate, rueidisPeer, clientPeer, middlewarePeer, httpPeer, forwardAuthPeer},
 			Columns: []report.Column{

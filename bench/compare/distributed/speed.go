@@ -14,11 +14,12 @@ import (
 )
 
 const speedDoc = `This suite measures decisions that count for several processes: the latency for one caller, and the
-throughput for many. All peers get the same 1000 keys in the same order, and the limits deny nothing. If a peer has
+throughput for many. All peers get the same 1,000 keys in the same order, and the limits deny nothing. If a peer has
 owners of keys, the caller calls a node that owns none of them. That is the peer's worst case.
 
 Redis and gubernator are processes on the loopback interface. One Jatah node is embedded in this program, and two are
-processes. The HTTP row calls one of these two. All peers run all the time, but only one is called at a time.
+processes. The Go client calls one of these two, on a stream. All peers run all the time, but only one is called at a
+time.
 
 Processor time is that of the peer's processes and of this program. Each latency includes two readings of the clock.
 No traffic is encrypted. Failures, denials and decisions of a fallback do not count.`

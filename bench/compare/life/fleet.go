@@ -50,7 +50,7 @@ func fleetClasses() []class {
 // Fleet is the suite fleet. Like [Suite], it needs the go command, and must run inside the module bench/compare.
 func Fleet() report.Suite {
 	summary := report.Summary{
-		Conditions: "Three servers, and instances that each get 20 requests per second, in virtual time.\n" +
+		Conditions: "Three servers, and instances that each get 20 requests per second, in virtual time. " +
 			"Browsers have 100/min, in the default mode or in `hybrid`. API keys have 3000/min.",
 		Conclusion: describeJoins,
 	}

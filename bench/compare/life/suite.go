@@ -17,11 +17,11 @@ import (
 const doc = `Embedded nodes run in virtual time. A packet takes 0.5 ms. Each class is measured for 8 s, and a request
 goes to any node.
 
-The rows "equal peers" and "3 stateful" compare the topologies, after 1 s of traffic. The summary has their settings.
+The rows "all are peers" and "3 are peers" compare the topologies, after 1 s of traffic. The summary has their settings.
 Those that name an algorithm have keys within their limit. The quiet keys are browsers, and the busy key uses 60 % of
 1000/s. Each algorithm that has allowances is measured, and at most 5 % may wait.
 
-The other rows compare kinds of traffic on equal peers with default settings, at about 300 requests a second for each.
+The other rows compare kinds of traffic on peers with default settings, at about 300 requests a second for each.
 
 - browsers have 100/min. They load a page of 1 to 10 requests about every 15 s.
 - api-keys have 10/s with a burst of 50, and use 2/s. tenants have 1000/s, and use 100/s.
@@ -63,9 +63,9 @@ func sizes(short bool) (traffic, topology []int) {
 // Suite is the suite life. It needs the go command, and must run inside the module bench/compare.
 func Suite() report.Suite {
 	summary := report.Summary{
-		Conditions: "Each node gets 100 requests per second, in virtual time. All packets count.\n" +
-			"Browsers have 100/min, and API keys 10/s with a burst of 20. Equal peers have the default settings.\n" +
-			"With 3 stateful nodes, all others are stateless, and the limits have `mode: hybrid`.",
+		Conditions: "Each node gets 100 requests per second, in virtual time. All packets count. " +
+			"Browsers have 100/min, and API keys 10/s with a burst of 20. If all are peers, the settings are the defaults. " +
+			"If 3 are peers, the others use them as their servers, and the limits have `mode: hybrid`.",
 	}
 	for _, top := range topologies {
 		for _, c := range top.classes() {
