@@ -77,6 +77,7 @@ type event struct {
 	stateless bool          // it affects only stateless nodes
 	forward   bool          // the pause is a clock's step forward, which refills the keys of its node
 	injected  span          // when the node was killed or stopped, or the network was partitioned
+	isolated  span          // when its node certainly reached no other
 	over      time.Duration // when the fault ended
 }
 
