@@ -13,6 +13,19 @@ import (
 	"time"
 )
 
+// The times of the protocol under the default settings, as seen from outside.
+const (
+	// Lease is for how long a partitioned owner goes on deciding.
+	Lease = time.Second
+	// Renewal is the time between two renewals of a lease, and so the time in which an idle cluster notices a crash.
+	Renewal = 300 * time.Millisecond
+	// ReplicationLag is how old the last copy of a lost owner can be: two ticks.
+	ReplicationLag = 200 * time.Millisecond
+	// FailoverWindow is for how long a node forwards to acting owners after its first decision without the owner: 3 s,
+	// and two ticks in which it notices the outage.
+	FailoverWindow = 3200 * time.Millisecond
+)
+
 // Admission is one token that was admitted, with both moments on one clock.
 type Admission struct {
 	Sent, Done time.Duration
@@ -26,16 +39,9 @@ type OverAdmission struct {
 	From, To time.Duration
 }
 
-// Tolerance is the over-admission that a fault may cause. An interval that overlaps [From, To] may admit Tokens more.
-type Tolerance struct {
-	From, To time.Duration
-	Tokens   float64
-}
-
-// Worst finds the interval with the largest over-admission beyond a limit and its tolerances, which add up within an
-// interval. The rate is in tokens per second. Worst does not modify its arguments, and takes O(n log n) time for n
-// admissions and tolerances.
-func Worst(admissions []Admission, rate, burst float64, tolerances ...Tolerance) OverAdmission {
+// Worst finds the interval with the largest over-admission beyond a limit. The rate is in tokens per second. Worst
+// does not modify its arguments, and takes O(n log n) time for n admissions.
+func Worst(admissions []Admission, rate, burst float64) OverAdmission {
 	worst := OverAdmission{Tokens: math.Inf(-1)}
 	if len(admissions) == 0 {
 		return worst
@@ -54,20 +60,7 @@ func Worst(admissions []Admission, rate, burst float64, tolerances ...Tolerance)
 	byEnd := slices.Clone(admissions)
 	// A difference of the times would overflow an int of 32 bits.
 	slices.SortFunc(byEnd, func(a, b Admission) int { return cmp.Compare(a.Done, b.Done) })
-	tolerances = slices.Clone(tolerances)
-	slices.SortFunc(tolerances, func(a, b Tolerance) int { return cmp.Compare(a.From, b.From) })
 	for _, a := range byEnd {
-		// A tolerance is met by the intervals that end after it begins, if they begin before it ends.
-		for len(tolerances) > 0 && tolerances[0].From <= a.Done {
-			until, in := slices.BinarySearch(starts, tolerances[0].To)
-			if !in {
-				until--
-			}
-			if until >= 0 {
-				tree.add(until, -tolerances[0].Tokens)
-			}
-			tolerances = tolerances[1:]
-		}
 		last, _ := slices.BinarySearch(starts, a.Sent)
 		tree.add(last, 1)
 		value, first := tree.maximum(last)

@@ -34,7 +34,6 @@ func TestNothingAdmittedIsNoOverAdmission(t *testing.T) {
 	}
 }
 
-// A tolerance counts in the intervals that it overlaps.
 func TestWorstIsThatOfAllIntervals(t *testing.T) {
 	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
@@ -45,12 +44,6 @@ func TestWorstIsThatOfAllIntervals(t *testing.T) {
 		for i := range all {
 			sent := time.Duration(rng.IntN(2000)) * ms
 			all[i] = envelope.Admission{Sent: sent, Done: sent + time.Duration(rng.IntN(100))*ms}
-		}
-		tolerances := make([]envelope.Tolerance, rng.IntN(4))
-		for i := range tolerances {
-			from := time.Duration(rng.IntN(2200)-100) * ms
-			tolerances[i] = envelope.Tolerance{From: from, To: from + time.Duration(rng.IntN(300))*ms,
-				Tokens: float64(rng.IntN(6))}
 		}
 		worst := math.Inf(-1)
 		for _, from := range all {
@@ -64,16 +57,11 @@ func TestWorstIsThatOfAllIntervals(t *testing.T) {
 				if n == 0 || to.Done < from.Sent {
 					continue
 				}
-				for _, b := range tolerances {
-					if from.Sent <= b.To && to.Done >= b.From {
-						n -= b.Tokens
-					}
-				}
 				worst = max(worst, n-rate*(to.Done-from.Sent).Seconds()-burst)
 			}
 		}
-		if got := envelope.Worst(all, rate, burst, tolerances...).Tokens; math.Abs(got-worst) > 1e-6 {
-			t.Fatalf("Worst(%v, %v, %v, %v) = %v, want %v", all, rate, burst, tolerances, got, worst)
+		if got := envelope.Worst(all, rate, burst).Tokens; math.Abs(got-worst) > 1e-6 {
+			t.Fatalf("Worst(%v, %v, %v) = %v, want %v", all, rate, burst, got, worst)
 		}
 	}
 }

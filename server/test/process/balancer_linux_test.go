@@ -3,6 +3,7 @@
 package process
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -45,8 +46,7 @@ func TestInstancesBehindALoadBalancer(t *testing.T) {
 	})
 	f.phase("crash of the leader", func(l *fleetLoad) {
 		victim := f.leader()
-		f.kill(victim)
-		l.noteCrash(victim)
+		l.crash(victim)
 		l.awaitRecovery() // The two other servers must be enough.
 		f.bringBack(victim, 1)
 	})
@@ -64,6 +64,10 @@ const (
 	fleetSize         = 3
 	sidecarAddr       = "127.0.0.1:8080"
 )
+
+// longLease gives the nodes a lease of 5 s. A server that a busy machine stalls for longer than its lease has failed,
+// and may lose usage in a phase that must lose none.
+const longLease = "--sync-interval=500ms"
 
 // instanceFirewall admits only the proxy's packets on connections that the instance has opened. It is in the table
 // mangle, because the lab's faults replace the table filter.
@@ -84,7 +88,7 @@ type balancedFleet struct {
 func startBalancedFleet(t *testing.T) *balancedFleet {
 	needTool(t, "haproxy")
 	lab := newLab(t, proxyHost+fleetSize)
-	servers := startInLab(t, lab, 3, nil, "--expect", "3", "--config", configFile(t, fleetLimits))
+	servers := startInLab(t, lab, 3, "--expect", "3", longLease, "--config", configFile(t, fleetLimits))
 	f := &balancedFleet{netnsCluster: servers}
 	f.startProxy()
 	for i := range fleetSize {
@@ -109,15 +113,35 @@ func (f *balancedFleet) startInstance(host int) (s *server) {
 	proxy := f.lab.Address(proxyHost, 1)
 	f.command(host, fmt.Sprintf(instanceFirewall, proxy), "iptables-restore")
 	secret := f.args[slices.Index(f.args, "--secret-file")+1]
-	f.in(host, func() { s = launch(f.t, "--servers", proxy+":7946", "--secret-file", secret) })
+	f.in(host, func() { s = launch(f.t, "--servers", proxy+":7946", "--secret-file", secret, longLease) })
 	dial := func(ctx context.Context, network, addr string) (conn net.Conn, err error) {
 		enterErr := f.lab.In(host, func() { conn, err = new(net.Dialer).DialContext(ctx, network, addr) })
-		return conn, errors.Join(enterErr, err)
+		if err := errors.Join(enterErr, err); err != nil {
+			return nil, err
+		}
+		// A node closes a connection that has had no request within 5 s, and a take that is sent at that moment would
+		// fail. The client may keep a new connection for later, so each one begins with a probe.
+		if err := probe(conn); err != nil {
+			return nil, errors.Join(err, conn.Close())
+		}
+		return conn, nil
 	}
 	s.http = sidecarAddr
-	s.web = &http.Client{Transport: &http.Transport{DialContext: dial, IdleConnTimeout: spareTime}, Timeout: patience}
+	transport := &http.Transport{DialContext: dial, MaxIdleConnsPerHost: fleetInFlight, IdleConnTimeout: patience}
+	s.web = &http.Client{Transport: transport, Timeout: patience}
 	f.t.Cleanup(s.web.CloseIdleConnections)
 	return s
+}
+
+func probe(conn net.Conn) error {
+	if _, err := fmt.Fprintf(conn, "HEAD /healthz HTTP/1.1\r\nHost: %s\r\n\r\n", sidecarAddr); err != nil {
+		return err
+	}
+	resp, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: http.MethodHead})
+	if err != nil {
+		return err
+	}
+	return resp.Body.Close()
 }
 
 func (f *balancedFleet) in(host int, do func()) {

@@ -18,7 +18,7 @@ type diagnosis struct {
 // A firewall drops only UDP from n1 to n2. The doctor at n3 must name that direction.
 func TestDoctorNamesAClosedDirection(t *testing.T) {
 	besideOthers(t)
-	r := startNetnsCluster(t, 3, nil, "--limit", "api=100/min")
+	r := startNetnsCluster(t, 3, "--expect", "3", "--limit", "api=100/min")
 	err := r.lab.In(2, func() {
 		drop := exec.Command("iptables", "-A", "INPUT", "-p", "udp", "-s", r.lab.Address(1, 1), "-j", "DROP")
 		if out, err := drop.CombinedOutput(); err != nil {

@@ -3,215 +3,208 @@
 package process
 
 import (
+	"errors"
 	"fmt"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 	"github.com/jatah-io/jatah/internal/lib/envelope"
-	"github.com/jatah-io/jatah/test/kit/netlab"
+	"github.com/jatah-io/jatah/test/kit/checker"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
-func TestALossOfThirtyPercentKeepsTheLimit(t *testing.T) {
-	besideOthers(t)
-	r := startNetnsCluster(t, 3, []rule{{"strict", 50, 100, "strict", "wait"}, {"auto", 50, 100, "auto", "wait"}})
-	var keys []string
-	for _, l := range r.rules {
-		keys = append(keys, r.keyOf(l, r.rng.IntN(3)))
-	}
-	r.apply(r.lab.Everywhere(0.3)...)
-	var streams []*stream
-	for i, l := range r.rules {
-		streams = append(streams, r.load(l, keys[i], pressure{2, 15 * time.Millisecond}, r.every()...))
-	}
-	sleep(5 * time.Second)
-	for _, m := range r.nodes {
-		if m.server().findLog("this node has no lease") != nil { // a member without a lease is a lost owner
-			r.losses = []loss{{0, time.Since(r.begin)}}
-		}
-	}
-	for _, s := range streams {
-		s.verify("loss of 30 %")
-	}
-	dropped := r.apply()
-	t.Logf("%d packets dropped", dropped)
-	if dropped == 0 {
-		t.Error("no packet was dropped: there was no fault")
-	}
+// These are the faults that test/chaos lacks. Their limit has the fallback wait, under which a stall of the machine
+// admits nothing extra, and it refills no token during a test.
+const (
+	yearlyQuota = 20
+	yearlyFlag  = "yearly=20/year,fallback=wait"
+)
+
+// witness tells package checker what happens to some keys of the limit yearly.
+type witness struct {
+	*netnsCluster
+	begin     time.Time
+	histories map[string]*checker.History
 }
 
-// A partition in one direction between owner and forwarder, then in the other; then the
-// owner apart from the others until they count it as failed.
-func TestCutsShorterThanGrace(t *testing.T) {
-	besideOthers(t)
-	r := startNetnsCluster(t, 3, kinds())
-	owner := r.rng.IntN(3)
-	forwarder := r.except(owner)[r.rng.IntN(2)]
-	busy := r.everyKind(owner)
-	waitUsed(busy...)
-	partition := func(name string, faults []netlab.Drop, lasts func()) {
-		idle := r.idleKeys(owner)
-		r.strike(func() { r.apply(faults...) })
-		flashes := r.flash(idle, sudden, r.every()...)
-		lasts()
-		if dropped := r.apply(); dropped == 0 {
-			t.Errorf("%s: no packet was dropped", name)
-		}
-		for _, s := range flashes {
-			s.verify(name + ", full bucket")
-		}
-		r.waitWhole()
-		waitUsed(busy...)
+// startWitness starts n nodes, and chooses two keys that each of them owns.
+func startWitness(t *testing.T, n int, args ...string) *witness {
+	rule, err := bucket.Compile(bucket.Spec{Rates: []bucket.Rate{bucket.Per(yearlyQuota, 365*24*time.Hour)}})
+	if err != nil {
+		t.Fatal(err)
 	}
-	short := func() { sleep(envelope.Lease + time.Second) }
-	partition("forwarder does not reach owner", []netlab.Drop{{From: forwarder + 1, To: owner + 1, Loss: 1}}, short)
-	partition("owner does not reach forwarder", []netlab.Drop{{From: owner + 1, To: forwarder + 1, Loss: 1}}, short)
-	partition("owner apart from two forwarders", r.isolation(owner), func() {
-		for _, i := range r.except(owner) {
-			r.waitAlive(r.nodes[i], 2)
+	w := &witness{startNetnsCluster(t, n, append(args, "--limit", yearlyFlag)...), time.Now(),
+		map[string]*checker.History{}}
+	for i := range 2 * n {
+		w.histories[w.keyOf("yearly", i%n)] = &checker.History{Epoch: clock.At(w.begin), Least: rule,
+			Bucket: checker.Bucket{Rules: []*bucket.Rule{rule}}}
+	}
+	return w
+}
+
+// take asks a node until it has decided, and reports whether the key got a token.
+func (w *witness) take(key string, node int) (ok bool) {
+	w.t.Helper()
+	h, s := w.histories[key], w.nodes[node].server()
+	wait(w.t, "a decision about "+key, func() bool {
+		c := &checker.Call{Span: checker.Span{From: time.Since(w.begin)}, Tokens: 1, Outcome: checker.Denied}
+		d, err := s.request(s.web, "yearly", key)
+		c.To, c.Fallback, ok = time.Since(w.begin), d.Source == "fallback", d.OK
+		switch {
+		case errors.Is(err, errUnavailable):
+			c.Outcome, c.MayStay = checker.Unknown, true
+		case err != nil:
+			w.t.Fatal(err)
+		case ok:
+			c.Outcome = checker.Allowed
 		}
-		r.waitAlive(r.nodes[owner], 1)
+		h.Calls = append(h.Calls, c)
+		return err == nil
 	})
-	for _, s := range busy {
-		s.verify("three partitions, saturated")
+	return ok
+}
+
+// spend takes a token of each key at each of some nodes.
+func (w *witness) spend(nodes ...int) {
+	w.t.Helper()
+	for key := range w.histories {
+		for _, i := range nodes {
+			w.take(key, i)
+		}
 	}
 }
 
-func TestPausesOfOwnerAndAsker(t *testing.T) {
-	besideOthers(t)
-	r := startNetnsCluster(t, 3, kinds())
-	owner := r.rng.IntN(3)
-	forwarder := r.except(owner)[r.rng.IntN(2)]
-	busy := r.everyKind(owner)
-	waitUsed(busy...)
-	// stop pauses a node. The running nodes get a flash of requests at once. All nodes get another flash, on other
-	// keys, when the node wakes up. The node may decide these requests before it notices its pause.
-	stop := func(name string, victim int, lasts func()) {
-		atFault, atEnd := r.idleKeys(owner), r.idleKeys(owner)
-		for _, k := range atEnd {
-			// So that the victim holds escrow when it halts.
-			for range 15 {
-				r.nodes[victim].server().decided(k.rule.name, k.key)
-			}
+// verify uses up each key, so that a lost token shows as an admission and a doubled one as a denial.
+func (w *witness) verify() {
+	w.t.Helper()
+	for key, h := range w.histories {
+		for i := 0; i <= yearlyQuota && w.take(key, i%len(w.nodes)); i++ {
 		}
-		s := r.nodes[victim].server()
-		before := paused([]*server{s})
-		// The node resets connections whose time for a first request runs out in the pause.
-		r.nodes[victim].down.Store(true)
-		sleep(100 * time.Millisecond)
-		r.strike(func() { s.signal(syscall.SIGSTOP) })
-		flashes := r.flash(atFault, sudden, r.except(victim)...)
-		lasts()
-		r.web.CloseIdleConnections()
-		r.nodes[victim].down.Store(false)
-		last := r.flash(atEnd, salvo, victim)
-		sleep(50 * time.Millisecond)
-		s.signal(syscall.SIGCONT)
-		for _, s := range last {
-			s.press(sudden, r.except(victim)...)
+		for _, v := range h.Violations() {
+			w.t.Errorf("%s: %v", key, v)
 		}
-		wait(t, "the woken node saying so", func() bool { return paused([]*server{s}) > before })
-		r.meant++
-		sleep(700 * time.Millisecond)
-		for _, s := range flashes {
-			s.verify(name + ", full bucket")
-		}
-		for _, s := range last {
-			s.verify(name + ", full bucket on waking")
-		}
-		r.waitWhole()
-		waitUsed(busy...)
-	}
-	short := func() { sleep(envelope.Lease + time.Second) }
-	stop("owner pauses", owner, short)
-	stop("forwarder pauses", forwarder, short)
-	stop("owner pauses beyond being declared dead", owner, func() {
-		for _, i := range r.except(owner) {
-			r.waitAlive(r.nodes[i], 2)
-		}
-	})
-	for _, s := range busy {
-		s.verify("three pauses, saturated")
 	}
 }
 
-// The owner is killed and comes back under its name. In one case it was declared dead, and has another address. In the
-// other case no member has noticed, and it has the same address.
+// In one case the node was declared dead, and has another address. In the other, the members may not have noticed.
 func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 	besideOthers(t)
-	r := startNetnsCluster(t, 3, kinds())
-	owner := r.rng.IntN(3)
-	busy := r.everyKind(owner)
-	waitUsed(busy...)
-	crash := func(name string, which int, meanwhile func()) {
-		idle := r.idleKeys(owner)
-		r.kill(owner)
-		flashes := r.flash(idle, sudden, r.except(owner)...)
-		meanwhile()
-		r.bringBack(owner, which)
-		sleep(time.Second)
-		for _, s := range flashes {
-			s.verify(name + ", full bucket")
-		}
-		r.waitWhole()
-		waitUsed(busy...)
-	}
-	crash("owner is killed, declared dead, back at another address", 2, func() {
-		for _, i := range r.except(owner) {
-			r.waitAlive(r.nodes[i], 2)
-		}
-	})
-	crash("owner is killed and back at once", 2, func() {})
-	for _, s := range busy {
-		s.verify("two crashes, saturated")
-	}
+	w := startWitness(t, 3, "--expect", "3")
+	victim := w.rng.IntN(3)
+	w.spend(0, 1, 2)
+	w.kill(victim)
+	w.waitSide(w.except(victim)...)
+	w.spend(w.except(victim)...)
+	w.bringBack(victim, 2)
+	w.waitWhole()
+	w.spend(0, 1, 2)
+	w.kill(victim)
+	w.bringBack(victim, 2)
+	w.waitWhole()
+	w.verify()
 }
 
-// After grace, each side has the whole limit. When the partition heals, all nodes share one limit again.
+func TestEachOfTwoNodesIsKilled(t *testing.T) {
+	besideOthers(t)
+	w := startWitness(t, 2)
+	first := w.leader()
+	for _, victim := range []int{1 - first, first} { // so one dies as a member, and one as the leader
+		w.spend(0, 1)
+		w.kill(victim)
+		w.waitSide(1 - victim)
+		w.spend(1 - victim)
+		w.bringBack(victim, 1)
+		w.waitWhole()
+	}
+	w.verify()
+}
+
+// After grace, each side decides by itself. When the partition heals, the sides merge their counts.
 func TestASplitLongerThanGrace(t *testing.T) {
 	besideOthers(t)
-	const grace = 5 * time.Second
-	// The burst is small, so a doubled limit shows within seconds.
-	rules := []rule{{"strict-wait", 30, 15, "strict", "wait"}, {"auto-wait", 30, 15, "auto", "wait"},
-		{"auto-share", 30, 15, "auto", "share"}, {"auto-local", 30, 15, "auto", "local"}}
-	r := startNetnsNodes(t, 3, rules, "--grace", grace.String()) // with expect, one of three would found no cluster
-	loner := r.rng.IntN(3)
-	sides := [][]int{{loner}, r.except(loner)}
-	var streams [][]*stream // by limit and side
-	for _, l := range rules {
-		key := r.keyOf(l, r.rng.IntN(3))
-		streams = append(streams, []*stream{r.load(l, key, steady, sides[0]...), r.load(l, key, steady, sides[1]...)})
-	}
-	r.strike(func() { r.apply(r.isolation(loner)...) })
-	for _, side := range sides {
-		for _, i := range side {
-			r.waitAlive(r.nodes[i], len(side))
-			r.nodes[i].server().waitTable(len(side))
-		}
-	}
-	for _, both := range streams {
-		waitUsed(both...)
-	}
-	if dropped := r.apply(); dropped == 0 {
-		t.Error("no packet was dropped")
-	}
-	r.waitWhole()
-	healed := time.Since(r.begin)
-	sleep(3 * time.Second)
-	for k, both := range streams {
-		wait(t, "the limit being used as one", func() bool {
-			return both[0].admittedInLast(2*time.Second)+both[1].admittedInLast(2*time.Second) >= 2*rules[k].rate*9/10
+	w := startWitness(t, 3, "--grace", "5s") // with expect, one of three would found no cluster
+	loner := w.rng.IntN(3)
+	w.spend(0, 1, 2)
+	w.apply(w.isolation(loner)...)
+	w.waitSide(loner)
+	w.waitSide(w.except(loner)...)
+	w.spend(0, 1, 2)
+	w.apply()
+	w.waitWhole()
+	for key := range w.histories {
+		wait(t, "the usage of both sides of "+key, func() bool {
+			var state struct{ Remaining int }
+			err := w.nodes[loner].server().read("/v1/peek?limit=yearly&key="+key, &state)
+			return err == nil && state.Remaining <= yearlyQuota-6
 		})
 	}
-	for k, both := range streams {
-		for side, s := range both {
-			s.verify(fmt.Sprintf("split beyond grace, side of %d", len(sides[side])))
+	w.verify()
+}
+
+func TestNoFalseDenialsWhenANodeStallsRepeatedly(t *testing.T) {
+	besideOthers(t)
+	servers := startCluster(t, 3, slowLimits...)
+	logins(t, servers, 5, true)
+	newcomers(t, servers, func() {
+		for i := range 10 {
+			sleep(500 * time.Millisecond)
+			servers[0].signal(syscall.SIGSTOP)
+			sleep(envelope.Lease / time.Duration(1+i%2)) // the node keeps its lease in some stalls, and loses it in others
+			servers[0].signal(syscall.SIGCONT)
 		}
-		after := admittedFrom(both, healed)
-		seconds := (max(both[0].last, both[1].last) - healed).Seconds()
-		worst := overAdmission(t, "after a split beyond grace, both sides", rules[k], after, seconds, "")
-		if bound := 1 + float64(r.unmeant()*rules[k].burst); worst.Tokens > bound {
-			t.Errorf("%s: over-admission of %.2f tokens after all see each other again", rules[k].name, worst.Tokens)
+	}).wantAllAllowed(t, "new users with the default fallback")
+	logins(t, servers, 1, false)
+
+	// The death of a node leaves no partition unavailable, and gives nobody new logins.
+	for _, s := range servers {
+		s.waitTable(3)
+		wait(t, "complete backups", func() bool {
+			return strings.Contains(s.get("/metrics"), "\njatah_partitions_under_replicated 0\n")
+		})
+	}
+	servers[1].kill()
+	servers = []*server{servers[0], servers[2]}
+	for i := range 60 {
+		if d := servers[i%2].decided("login", fmt.Sprint("after-", i)); !d.OK {
+			t.Errorf("a new user after a kill: %+v", d)
 		}
+	}
+	logins(t, servers, 1, false)
+}
+
+func TestSecretsBeyondLoopback(t *testing.T) {
+	besideOthers(t)
+	r := startNetnsCluster(t, 2, "--expect", "2", "--limit", "api=1/h,burst=2,fallback=wait", patient)
+	for i, want := range []bool{true, true, false} {
+		if d := r.nodes[i%2].server().decided("api", "user"); d.OK != want {
+			t.Errorf("take %d of a burst of 2, at either node in turn: allowed %v", i+1, d.OK)
+		}
+	}
+
+	seed := r.nodes[0].server().bind
+	for _, c := range []struct {
+		args []string
+		want string // beside the word "secret"
+	}{
+		{[]string{"--secret-file", secretFile(t)}, seed},
+		{[]string{"--insecure"}, seed},
+		{nil, "insecure"},
+	} {
+		s := r.run(0, 2, append(c.args, "--node", "stranger", "--join", seed)...)
+		expect.Equal(t, fmt.Sprint("exit code with ", c.args), s.exitCode(), exitFailed)
+		if text := s.Log(); !strings.Contains(text, "secret") || !strings.Contains(text, c.want) {
+			t.Errorf("a node with %q says %q, want the word secret and %s", c.args, text, c.want)
+		}
+	}
+	for _, m := range r.nodes {
+		r.waitAlive(m, 2) // the two nodes, and no stranger
+		m.server().signal(syscall.SIGTERM)
+	}
+	for _, m := range r.nodes {
+		expect.Equal(t, "exit code of "+m.name, m.server().exitCode(), 0)
 	}
 }

@@ -72,7 +72,7 @@ func TestGatewayRecipes(t *testing.T) {
 
 // testGateway runs the cases that both gateways share. unreported is the cost of one word without a report of usage.
 func testGateway(t *testing.T, unreported int64, command ...string) *testedGateway {
-	g := newTestedGateway(t, command, "--forward-timeout", "2s") // so that a busy machine causes no fallback
+	g := newTestedGateway(t, command, patient)
 	g.start(t, 180)
 	for _, c := range []struct {
 		name   string

@@ -10,9 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/jatah-io/jatah/test/kit/netlab"
 	"github.com/jatah-io/jatah/test/kit/scale"
@@ -61,30 +59,16 @@ func (r *netnsCluster) isolation(i int) []netlab.Drop {
 	return netlab.Between([]int{i + 1}, others, 1)
 }
 
-// kinds are the limits that most faults are tried on.
-func kinds() []rule {
-	return []rule{
-		{"strict-wait", 30, 60, "strict", "wait"},
-		{"auto-wait", 30, 60, "auto", "wait"},
-		{"auto-share", 30, 60, "auto", "share"},
-		{"auto-local", 30, 60, "auto", "local"},
-	}
-}
-
-// netnsCluster is a cluster of processes in network namespaces, encrypted, with limits.
+// netnsCluster is a cluster of processes in network namespaces, with a secret.
 type netnsCluster struct {
-	t      *testing.T
-	lab    *netlab.Lab
-	rng    *mathrand.Rand
-	web    *http.Client // from the hub
-	rules  []rule
-	seeds  []string
-	args   []string
-	nodes  []*member
-	begin  time.Time // all times of streams count from here
-	meant  int       // pauses that the test made
-	keys   int
-	losses []loss
+	t     *testing.T
+	lab   *netlab.Lab
+	rng   *mathrand.Rand
+	web   *http.Client // from the hub
+	seeds []string
+	args  []string
+	nodes []*member
+	keys  int
 }
 
 // member is a node by its name, whichever process it is.
@@ -92,8 +76,6 @@ type member struct {
 	name string
 	mu   sync.Mutex
 	s    *server
-	all  []*server
-	down atomic.Bool // requests may fail
 }
 
 func (m *member) server() *server {
@@ -102,22 +84,16 @@ func (m *member) server() *server {
 	return m.s
 }
 
-// startNetnsCluster starts n nodes that know how many they are meant to be.
-func startNetnsCluster(t *testing.T, n int, rules []rule, args ...string) *netnsCluster {
+// startNetnsCluster starts n nodes, which are all seeds, and waits until they are one cluster.
+func startNetnsCluster(t *testing.T, n int, args ...string) *netnsCluster {
 	t.Helper()
-	return startNetnsNodes(t, n, rules, append(args, "--expect", fmt.Sprint(n))...)
+	return startInLab(t, newLab(t, n), n, args...)
 }
 
-// startNetnsNodes starts n nodes, which are all seeds, and waits until they are one cluster.
-func startNetnsNodes(t *testing.T, n int, rules []rule, args ...string) *netnsCluster {
+// startInLab is like startNetnsCluster, and uses the first n namespaces of a lab.
+func startInLab(t *testing.T, lab *netlab.Lab, n int, args ...string) *netnsCluster {
 	t.Helper()
-	return startInLab(t, newLab(t, n), n, rules, args...)
-}
-
-// startInLab is like startNetnsNodes, and uses the first n namespaces of a lab.
-func startInLab(t *testing.T, lab *netlab.Lab, n int, rules []rule, args ...string) *netnsCluster {
-	t.Helper()
-	r := &netnsCluster{t: t, lab: lab, rules: rules, begin: time.Now()}
+	r := &netnsCluster{t: t, lab: lab}
 	// The seed chooses keys and victims. Real processes do not replay, but the keys get the same owners.
 	r.rng = mathrand.New(mathrand.NewPCG(scale.FirstSeed(), 0))
 	transport := &http.Transport{DialContext: r.lab.Dial, MaxIdleConnsPerHost: 128, IdleConnTimeout: spareTime}
@@ -129,9 +105,6 @@ func startInLab(t *testing.T, lab *netlab.Lab, n int, rules []rule, args ...stri
 		r.nodes = append(r.nodes, &member{name: fmt.Sprint("n", i+1)})
 	}
 	r.args = append([]string{"--secret-file", secretFile(t)}, args...)
-	for _, l := range rules {
-		r.args = append(r.args, "--limit", l.flag())
-	}
 	for i := range n {
 		r.launch(i, 1)
 	}
@@ -152,27 +125,16 @@ func (r *netnsCluster) launch(i, which int) {
 	s := r.run(i, which, append([]string{"--node", m.name, "--join", strings.Join(r.seeds, ",")}, r.args...)...)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.s, m.all = s, append(m.all, s)
+	m.s = s
 }
 
-// strike runs a fault that may take an owner away, and notes when.
-func (r *netnsCluster) strike(fault func()) {
-	from := time.Since(r.begin)
-	fault()
-	r.losses = append(r.losses, loss{from, time.Since(r.begin)})
-}
+func (r *netnsCluster) kill(i int) { r.nodes[i].server().kill() }
 
-func (r *netnsCluster) kill(i int) {
-	r.nodes[i].down.Store(true)
-	r.strike(r.nodes[i].server().kill)
-}
-
-// bringBack starts node i again. It gets requests as soon as it is ready.
+// bringBack starts node i again, and waits until it is ready.
 func (r *netnsCluster) bringBack(i, which int) {
 	r.t.Helper()
 	r.launch(i, which)
 	r.nodes[i].server().waitReady()
-	r.nodes[i].down.Store(false)
 }
 
 // run starts a process in the namespace of node i.
@@ -194,9 +156,15 @@ func (r *netnsCluster) run(i, which int, args ...string) *server {
 // waitWhole waits until every node sees every other, and has all in its table.
 func (r *netnsCluster) waitWhole() {
 	r.t.Helper()
-	for _, m := range r.nodes {
-		r.waitAlive(m, len(r.nodes))
-		m.server().waitTable(len(r.nodes))
+	r.waitSide(r.except(-1)...)
+}
+
+// waitSide waits until some nodes are a cluster without the others.
+func (r *netnsCluster) waitSide(nodes ...int) {
+	r.t.Helper()
+	for _, i := range nodes {
+		r.waitAlive(r.nodes[i], len(nodes))
+		r.nodes[i].server().waitTable(len(nodes))
 	}
 }
 
@@ -230,27 +198,15 @@ func (r *netnsCluster) except(i int) (others []int) {
 }
 
 // keyOf finds an unused key that a node owns.
-func (r *netnsCluster) keyOf(limit rule, node int) string {
+func (r *netnsCluster) keyOf(limit string, node int) string {
 	r.t.Helper()
 	for range 1000 {
 		r.keys++
 		key := fmt.Sprintf("key-%d-%x", r.keys, r.rng.Uint32())
-		if r.nodes[0].server().owner(r.t, limit.name, key) == r.nodes[node].name {
+		if r.nodes[0].server().owner(r.t, limit, key) == r.nodes[node].name {
 			return key
 		}
 	}
 	r.t.Fatalf("no key of 1000 is owned by %s", r.nodes[node].name)
 	return ""
-}
-
-// unmeant is how often the machine did not run a node for so long that it took
-// it for a pause, besides the pauses that the test made.
-func (r *netnsCluster) unmeant() int {
-	n := -r.meant
-	for _, m := range r.nodes {
-		m.mu.Lock()
-		n += paused(m.all)
-		m.mu.Unlock()
-	}
-	return max(n, 0)
 }

@@ -11,7 +11,7 @@ import (
 func TestARuleExemptsANetworkAndACommandBlocksOne(t *testing.T) {
 	scale.SkipIfSmall(t)
 	besideOthers(t)
-	nodes := startCluster(t, 3, "--config", writeFile(t, t.TempDir(), "jatah.yaml", `
+	nodes := startCluster(t, 3, patient, "--config", writeFile(t, t.TempDir(), "jatah.yaml", `
 limits: [{name: api, rate: 3/h}]
 trusted_proxies: [127.0.0.1]
 edge:

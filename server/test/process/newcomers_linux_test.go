@@ -10,20 +10,6 @@ import (
 	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
-// rule is a limit under test.
-type rule struct {
-	name           string
-	rate, burst    int
-	mode, fallback string
-}
-
-func (r rule) flag() string {
-	return fmt.Sprintf("%s=%d/s,burst=%d,mode=%s,fallback=%s", r.name, r.rate, r.burst, r.mode, r.fallback)
-}
-
-// perUser is the limit of a crowd. It has the default mode and the default fallback.
-var perUser = rule{"api", 20, 20, "auto", "local"}
-
 // slowLimits hardly refill during a test, so a key that starts empty is denied. Each allows five requests or more.
 var slowLimits = []string{
 	"--limit", "daily=1000/d",
@@ -43,8 +29,10 @@ func newcomers(t *testing.T, servers []*server, fault func()) *answers {
 	}
 	fault()
 	for limit, a := range all {
-		enough := a.allowed.Load() + 100
-		wait(t, "new users of "+limit, func() bool { return a.allowed.Load() >= enough || a.denied.Load() > 0 })
+		before := a.allowed.Load()
+		for n := range int64(100) { // one wait for all of them would demand a rate
+			wait(t, "a new user of "+limit, func() bool { return a.allowed.Load() > before+n || a.denied.Load() > 0 })
+		}
 		if t.Logf("%s: %v", limit, a); a.denied.Load() > 0 {
 			t.Errorf("%s: new users got 429", limit)
 		}
@@ -72,11 +60,11 @@ func TestNoFalseDenialsAtAColdStart(t *testing.T) {
 	var servers []*server
 	for i := range 3 {
 		s := launch(t, append([]string{"--node", fmt.Sprint("n", i+1), "--bind", ports[i], "--http", ports[3+i],
-			"--join", strings.Join(ports[:3], ","), "--limit", perUser.flag()}, slowLimits...)...)
+			"--join", strings.Join(ports[:3], ","), "--limit", "api=20/s"}, slowLimits...)...)
 		s.http = ports[3+i]
 		servers = append(servers, s)
 	}
-	regulars, stop := keepRequesting(t, servers, perUser.name, func(n int64) string { return fmt.Sprint("user-", n%18) })
+	regulars, stop := keepRequesting(t, servers, "api", func(n int64) string { return fmt.Sprint("user-", n%18) })
 	newcomers(t, servers, func() {
 		for _, s := range servers {
 			s.waitReady()
