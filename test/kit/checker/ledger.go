@@ -20,6 +20,8 @@ type entry struct {
 	tokens int64 // used, or returned if negative
 	held   bool  // the tokens are only unavailable during the span
 	loss   bool  // the key's debt is dropped too, because not every way of counting late usage adds debt
+	spared int64 // of a loss: the debt that stays, because refunds of failed takes will pay it
+	inFull bool  // the cap on debt does not apply, because it would forgive tokens that are then refunded
 }
 
 // ledger replays the entries of a key in the way that is best for the key, or worst.
@@ -83,11 +85,11 @@ func (l *ledger) apply(s bucket.State, e entry) bucket.State {
 	case e.loss && e.tokens == -All:
 		s = bucket.State{}
 	case e.loss:
-		debt := int64(max(0, math.Ceil(-l.rule.Tokens(s, at))))
+		debt := int64(max(0, math.Ceil(-l.rule.Tokens(s, at))-float64(e.spared)))
 		s = l.rule.Refund(s, at, debt-e.tokens, bucket.Taken{})
 	case e.tokens <= 0:
 		s = l.rule.Refund(s, at, -e.tokens, bucket.Taken{})
-	case !l.optimistic && l.rule.IsBucket(): // mode hybrid raises the cap on debt
+	case (e.inFull || !l.optimistic) && l.rule.IsBucket(): // mode hybrid raises the cap on debt
 		s, _ = l.rule.ChargeLate(s, at, e.tokens, 0, l.total)
 	default:
 		s = l.rule.Charge(s, at, e.tokens)
@@ -105,20 +107,26 @@ func (h *History) bestCase(rule *bucket.Rule) *ledger {
 		case c.admitted() && c.Fallback:
 			entries = append(entries, entry{Span: Span{c.departure().From, c.settled() + c.Delay}, tokens: c.Tokens})
 		case c.admitted():
-			entries = append(entries, entry{Span: c.departure(), tokens: c.Tokens})
+			entries = append(entries, entry{Span: c.departure(), tokens: c.Tokens, inFull: true})
 		case c.Kind == Charge && c.Outcome == Allowed:
 			entries = append(entries, entry{Span: Span{c.From, h.answeredBy(c.settled())}, tokens: c.Tokens})
 		case c.Kind == Refund:
 			entries = append(entries, returned)
 		case c.MayReturn && rule.Linear(): // the tokens refill while they are taken, and then return in full
-			entries = append(entries, entry{Span: Span{c.From, c.From}, tokens: c.Tokens}, returned)
+			entries = append(entries, entry{Span: Span{c.From, c.From}, tokens: c.Tokens, inFull: true}, returned)
 		case c.MayReturn && rule.WindowEnd(h.Epoch.Add(c.From)) <= h.Epoch.Add(returned.To): // they return in the next one
 			entries = append(entries, returned)
 		}
 	}
 	for _, f := range h.Faults {
 		if !f.Exact {
-			entries = append(entries, entry{Span: Span{f.To, f.To}, tokens: -f.Lost, loss: true})
+			loss := entry{Span: Span{f.To, f.To}, tokens: -f.Lost, loss: true}
+			for _, c := range h.Calls {
+				if c.MayReturn && rule.Linear() && c.From <= f.To && f.To < c.settled() {
+					loss.spared += c.Tokens
+				}
+			}
+			entries = append(entries, loss)
 		} else if rule.Linear() {
 			entries = append(entries, h.refilledApart(f, rule))
 		}

@@ -25,6 +25,7 @@ func TestRules(t *testing.T) {
 	byShare := func(c *Call) { c.Fallback, c.Decider = true, share }
 	refund := func(c *Call) { c.Kind = Refund }
 	mayStay := func(c *Call) { c.MayStay = true }
+	returns := func(c *Call) { c.MayReturn, c.Settled = true, 21*time.Second }
 	fault := func(lost int64) []Fault { return []Fault{{Span: Span{10 * time.Second, 20 * time.Second}, Lost: lost}} }
 	exact := []Fault{{Span: fault(0)[0].Span, Exact: true}}
 
@@ -61,6 +62,10 @@ func TestRules(t *testing.T) {
 			[]*Call{call(11, 25, Allowed, byShare), call(21, 75, Denied)}, []Rule{Conservation}},
 		"an answer is lost": {fault(0),
 			[]*Call{call(11, 25, Unknown, mayStay), call(21, 76, Denied)}, nil},
+		"a failed take returns only itself": {fault(0),
+			[]*Call{call(1, 100, Allowed), call(11, 100, Unknown, returns), call(22, 2, Allowed)}, []Rule{Conservation}},
+		"so does one beyond the cap on debt": {exact,
+			[]*Call{call(1, 100, Allowed), call(11, 1000, Unknown, returns), call(22, 2, Allowed)}, []Rule{Conservation}},
 		"ten tokens are lost": {fault(10),
 			[]*Call{call(1, 100, Allowed), call(21, 10, Allowed)}, nil},
 		"eleven are lost": {fault(10),
