@@ -137,6 +137,7 @@ func (h *History) bestCase(rule *bucket.Rule) *ledger {
 // refilledApart returns what a key can gain from the failed takes of an exact fault. An owner that is cut off may have
 // counted them in a record that no other node has. That record refills beside the one of the next owner until the two
 // are merged, and the takes are then refunded in full. So up to their tokens, the refill of that time counts twice.
+// That record is full after one burst.
 func (h *History) refilledApart(f Fault, rule *bucket.Rule) entry {
 	span, tokens := Span{f.To, f.To}, int64(0)
 	for _, c := range h.Calls {
@@ -146,7 +147,7 @@ func (h *History) refilledApart(f Fault, rule *bucket.Rule) entry {
 		}
 	}
 	refill := int64(math.Ceil(rule.PerSecond() * (span.To - span.From).Seconds()))
-	return entry{Span: span, tokens: -min(tokens, refill)}
+	return entry{Span: span, tokens: -min(tokens, refill, rule.Limit())}
 }
 
 // answeredBy returns when the calls that were sent before a time have all been answered. They may precede a charge.
