@@ -14,8 +14,11 @@ import (
 )
 
 // budgetSeeds are the first seeds, which the gate runs. Accuracy and latency during faults depend on luck, so they have
-// budgets for the sum of these seeds. Other seeds meet only the rules of package checker.
+// budgets for the sum of these seeds. Other seeds meet only rules and documented bounds.
 const budgetSeeds = 10
+
+// mutantSeeds are the first seeds, among which the mutants look for a failure. Only they meet the budget of one event.
+const mutantSeeds = 50
 
 // results compares what the users of all seeds got with an exact limiter, and excuses nothing.
 type results struct {
