@@ -287,7 +287,7 @@ func (s *simulation) expectFallback(op *operation) {
 		}
 		cutOff := func(f *incident) bool { return f.cutsOff(op) }
 		byEscrow := d.OK && op.tokens > 0 && d.Source <= model.SourceOwner && k.limit.Mode != Split
-		if byEscrow && slices.ContainsFunc(s.incidents, cutOff) {
+		if byEscrow && !op.mayOnlyCharge(k) && slices.ContainsFunc(s.incidents, cutOff) {
 			s.fail(op, k, "a node that is cut off has admitted a take without its fallback")
 		}
 	}
