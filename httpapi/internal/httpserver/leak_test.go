@@ -3,8 +3,8 @@ package httpserver
 import (
 	"testing"
 
-	"go.uber.org/goleak"
+	"github.com/jatah-io/jatah/test/kit/leaks"
 )
 
 // TestMain fails if the tests leave a goroutine behind.
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { leaks.Main(m) }

@@ -7,13 +7,11 @@ import (
 	"runtime/debug"
 	"testing"
 
-	"go.uber.org/goleak"
+	"github.com/jatah-io/jatah/test/kit/leaks"
 )
 
 // Main runs the tests of a package, and fails if a goroutine is left afterwards.
 func Main(m *testing.M) {
 	debug.SetGCPercent(400) // simulated clusters make much garbage on a small heap
-	// The Shutdown of memberlist does not wait for a probe on real sockets. That probe ends by its own timer.
-	// The other goroutines of a memberlist that was not shut down are still found.
-	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
+	leaks.Main(m)
 }
