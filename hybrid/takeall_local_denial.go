@@ -87,7 +87,7 @@ func (all *LocalTakeAll) precheck(p *localPart, tentative bool) (described bool)
 		if tentative && !q.decidesLocally() && !q.entry.Denies(p.Tokens, all.now) {
 			return false
 		}
-		q.findEscrow(all.tightestBurst(), all.now)
+		q.findEscrow(all.now)
 		q.precheck(all.now)
 		q.capWait()
 		p.result = q.result

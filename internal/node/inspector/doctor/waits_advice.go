@@ -26,8 +26,7 @@ func explainWaits(cause hybrid.WaitCause, w hybrid.Waits, nodes int) (reason, ad
 			w.Cost, quota, nodes, hybrid.MaxLocalCost(s, nodes)), adviseLocal(s, nodes, w.Cost)
 	case hybrid.WaitSlowQuota:
 		return fmt.Sprintf("Slow quota: %s takes over ten minutes to refill.", quota),
-			adviseLocal(s, nodes, w.Cost) + adviseTighterLimit(s, nodes, w.Cost) +
-				" Change nothing if users must see their balance."
+			adviseLocal(s, nodes, w.Cost) + " Change nothing if users must see their balance."
 	case hybrid.WaitSeveralRates:
 		return fmt.Sprintf("Several rates: %s takes over ten minutes to refill, and has no short rate whose burst fits "+
 				"four times into each longer rate.", quota),
@@ -96,15 +95,6 @@ func adviseLocal(s spec.Spec, nodes int, cost int64) string {
 	return raise + " Or set " + setMode + "." + price
 }
 
-// adviseTighterLimit says, in a sentence to append, which second limit makes a slow quota local. It returns "" if none
-// does.
-func adviseTighterLimit(s spec.Spec, nodes int, cost int64) string {
-	if hybrid.MaxLocalCost(s, nodes) < cost {
-		return ""
-	}
-	return fmt.Sprintf(" Or take it together with a short limit whose burst is below %d.", hybrid.ExactBelow(s))
-}
-
 // describeExcess states the price of mode hybrid in a sentence to append, or returns "" if the limit stays exact.
 func describeExcess(s spec.Spec, nodes int, cost int64) string {
 	excess := hybrid.Excess(s, nodes, cost)
@@ -124,7 +114,7 @@ func localBurst(s spec.Spec, nodes int, cost int64) int64 {
 	slices.Sort(candidates)
 	for _, candidate := range candidates {
 		burst := max(candidate, s.Capacity(), minHybridBurst(nodes))
-		if raised := withBurst(s, burst); hybrid.MaxLocalCost(raised, nodes) >= cost && !hybrid.NeedsBalance(raised) {
+		if raised := withBurst(s, burst); hybrid.MaxLocalCost(raised, nodes) >= cost {
 			return burst
 		}
 	}

@@ -1,0 +1,51 @@
+package allowance
+
+import (
+	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
+	"github.com/jatah-io/jatah/internal/lib/clock"
+)
+
+// pollTicks is the number of ticks after which a node in use asks an owner for its posts, even without a delta to send.
+const pollTicks = 5
+
+// pollDue reports whether a sync should leave only to bring the copy of the board up to date.
+func (l *link) pollDue(now clock.Instant) bool {
+	if !l.readsBoard || l.inFlight > 0 || now >= l.until.Load() || !l.table.inUse(now) {
+		return false
+	}
+	return l.behind || now >= l.askedAt.Add(pollTicks*l.table.cfg.Tick)
+}
+
+// applyNews updates the copy of the board, and the accounts of the keys that have a new post.
+func (l *link) applyNews(news *lowbalance.News, sent clock.Instant) {
+	l.board.Apply(news, sent)
+	l.behind = len(news.Items) > 0 && !news.Complete
+	for _, item := range news.Items {
+		if a := l.accounts.Get(item.Hash); a != nil && !a.isClosed() {
+			a.setPost(lowbalance.Post{Used: item.Used, FullAt: sent.Add(item.ResetAfter)}, sent)
+		}
+	}
+}
+
+// readBoard gives an account the balance that the board has, unless the copy is incomplete or out of date. An open
+// account then follows the posts.
+func (a *Account) readBoard(now clock.Instant) {
+	board, cfg := &a.link.board, &a.link.table.cfg
+	if now >= board.CompleteAt.Add(cfg.SessionTTL) {
+		return
+	}
+	post, found := board.Get(a.hash, now)
+	if !found {
+		gap, _ := cfg.Place(a.policy.Limit, "")
+		if _, mayBeMissing := board.Get(gap, now); mayBeMissing {
+			return
+		}
+	}
+	a.setPost(post, board.CompleteAt)
+}
+
+// setPost stores a posted balance. A key with an allowance has at least its pool, whatever an old post says.
+func (a *Account) setPost(post lowbalance.Post, sent clock.Instant) {
+	free := max(a.policy.Rule.Limit()-post.Used, a.policy.AllowancePool())
+	a.setBalance(a.confirmed, free, max(0, post.FullAt.Sub(sent)), sent)
+}
