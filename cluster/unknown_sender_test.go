@@ -14,7 +14,7 @@ func TestUnknownSenderTriggersAPushPull(t *testing.T) {
 		n1, n2, _ := w.three()
 		stranger := w.start(4, w.joining("n4"))
 		stray := stranger.rpc.Open(rpc.PeerConfig{
-			Incarnation: n1.inc, Path: datagramPath{stranger.gossip, n2.snap.Load().byName["n1"]},
+			Incarnation: n1.inc, Path: datagramPath{g: stranger.gossip, p: n2.snap.Load().byName["n1"]},
 		})
 		before := n2.rpc.Stats().LargeOut
 		for range 1000 {

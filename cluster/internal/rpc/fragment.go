@@ -38,6 +38,8 @@ func (m *message) frame() frame { return frame{m.kind, m.id, m.session.Load(), m
 // transmit sends a message in a packet, in fragments, or in a large packet. Errors count as packet loss.
 func (p *Peer) transmit(m *message) {
 	switch {
+	case m.direct && isUDPTest(m.body):
+		p.sendUDPTest(m.frame())
 	case p.fits(m.body) && m.direct:
 		p.sendPacket(nil, newPacket(p.out.header, m.frame()))
 	case p.fits(m.body):
