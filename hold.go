@@ -1,0 +1,47 @@
+package jatah
+
+import (
+	"context"
+
+	"github.com/jatah-io/jatah/internal/lib/convert"
+	"github.com/jatah-io/jatah/internal/node"
+)
+
+// A Hold has the tokens and permits of work in progress. Get a Hold from [Node.Hold], and call [Hold.Settle] when the
+// work has ended. A Hold is safe for concurrent use.
+type Hold node.Hold
+
+// Hold is like [Node.TakeAll], for work whose cost is an estimate, or that also needs permits. A request for a
+// [Concurrency] limit must have a cost of 1, and acquires one permit, which is renewed until [Hold.Settle].
+//
+//	hold, r := node.Hold(ctx, []jatah.Request{
+//		{Limiter: parallel, Key: user, Cost: 1},
+//		{Limiter: tokens, Key: user, Cost: estimate},
+//	})
+//	if !r.OK {
+//		return errDenied
+//	}
+//	defer hold.Settle(ctx, nil) // after a panic or an early return, the estimate counts
+//	used := callModel(ctx)
+//	return hold.Settle(ctx, map[string]int64{"tokens": used})
+//
+// If the Result is not OK, nothing is held, the Hold is nil, and a request that was not reached has the zero Decision.
+// Hold does not wait for tokens or permits. The end of ctx interrupts the call, but does not end the Hold.
+//
+// If you never call Settle, the estimates stay charged, and the permits expire once the Hold is garbage collected.
+func (n *Node) Hold(ctx context.Context, reqs []Request) (*Hold, Result) {
+	decisions := make([]Decision, len(reqs))
+	decided := func(i int, d, _ node.Decision) { decisions[i] = Decision(d) }
+	h, r := n.internal().TakeAndHold(ctx, convert.All(reqs, Request.internal), false, decided)
+	return (*Hold)(h), Result{OK: r.OK, Violated: r.Violated, RetryAfter: r.RetryAfter, Decisions: decisions, Err: r.Err}
+}
+
+// Settle releases the permits, and corrects each estimate as [Limiter.RefundTake] or [Limiter.Charge] would. The map
+// actual has the real costs by the name of the limit, and may name limits that the Hold lacks. A request whose limit is
+// not in the map keeps its cost. Settle works even if ctx has ended, and does nothing on a nil Hold or a second call.
+//
+// The error is [ErrInvalid] for a negative cost, [ErrUnknownLimit] for an undefined name, or that of a correction. The
+// other corrections still count. Log the error, but repeat nothing, because a correction that fails may have counted.
+func (h *Hold) Settle(ctx context.Context, actual map[string]int64) error {
+	return (*node.Hold)(h).Settle(ctx, actual)
+}
