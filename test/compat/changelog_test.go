@@ -23,14 +23,34 @@ var (
 const codeSpan = "`([^`]+)`"
 
 func parseSteps(changelog, commit string) (all steps) {
-	_, section, _ := strings.Cut(fencedBlock.ReplaceAllString(changelog, ""), "\n### Upgrade from "+commit+"\n")
+	_, section, _ := strings.Cut(fencedBlock.ReplaceAllString(changelog, ""), "## Upgrade from "+commit+"\n")
 	for _, step := range stepBoundary.Split(heading.Split(section, 2)[0], -1) {
 		all = append(all, strings.Join(strings.Fields(step), " "))
 	}
 	return all
 }
 
-func upgradeSteps(t *testing.T) steps { return parseSteps(current.read(t, "CHANGELOG.md"), release) }
+// stepFiles have the upgrade steps: the changelog those from the last release, and the guide those from older ones.
+var stepFiles = []string{"CHANGELOG.md", "docs/how-to/upgrade.md"}
+
+func upgradeSteps(t *testing.T) steps { return stepsFrom(t, release) }
+
+func stepsFrom(t *testing.T, commit string) (all steps) {
+	for _, file := range stepFiles {
+		all = append(all, parseSteps(current.read(t, file), commit)...)
+	}
+	return all
+}
+
+// The steps from a release move to the guide at the next release, and must not get lost on the way.
+func TestEveryOlderReleaseKeepsItsSteps(t *testing.T) {
+	commits := strings.Fields(current.read(t, ".ci/releases"))
+	for _, commit := range commits[:len(commits)-1] {
+		if short := commit[:len(release)]; strings.Join(stepsFrom(t, short), "") == "" {
+			t.Errorf("none of %q has a section \"Upgrade from %s\"", stepFiles, short)
+		}
+	}
+}
 
 // A breach is one thing of the release that this checkout has changed or removed.
 type breach struct {

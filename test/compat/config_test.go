@@ -20,9 +20,7 @@ type cure struct {
 }
 
 // cures are those for the last release. Empty the list after a release.
-var cures = []cure{
-	{step: "tokens_file", says: "http: other machines can reach", variable: "JATAH_INSECURE_HTTP=true"},
-}
+var cures = []cure{}
 
 const cureAdvice = `Then add the step to cures in test/compat/config_test.go, so that this test can take it:
 	{step: "SETTING", says: "A PART OF THE ERROR", old: "A REGULAR EXPRESSION", new: "ITS REPLACEMENT"},
