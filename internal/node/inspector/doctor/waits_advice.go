@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
-// explainWaits returns the row of the table in docs/reference/guarantees.md that applies, with the limit's own numbers.
+// explainWaits returns the row of the table in docs/how-to/local-decisions.md that applies, with the limit's numbers.
 // A test checks that both name the same causes and settings.
 func explainWaits(cause hybrid.WaitCause, w hybrid.Waits, nodes int) (reason, advice string) {
 	s, _ := w.Spec.Under(spec.Quota{}) // the limit is valid
