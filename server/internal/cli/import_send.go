@@ -24,7 +24,7 @@ const (
 type rowSender struct {
 	node    *api
 	limit   string
-	noBatch atomic.Bool // the node does not know the call for several rows
+	noBatch atomic.Bool // a call for several rows was rejected
 }
 
 // send imports at least the first of rows, and returns the results of those that it has imported. An error is that of
@@ -39,7 +39,7 @@ func (s *rowSender) send(ctx context.Context, rows []usageRow) ([]bodies.KeyImpo
 	}
 	body := map[string]any{"limit": s.limit, "rows": batch}
 	status, answer, err := s.node.call(ctx, http.MethodPut, "/v1/keys/batch", body, http.StatusOK)
-	if isRejection(status) { // by an older node or a proxy, or because of the first row, whose own call says why
+	if isRejection(status) { // by a proxy, or because of the first row, whose own call says why
 		s.noBatch.Store(true)
 		return s.sendOne(ctx, &rows[0])
 	}

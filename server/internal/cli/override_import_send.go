@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 
@@ -17,16 +16,6 @@ const (
 	// overrideBytesPerCall keeps a batch of long keys and notes below the node's bound for a body.
 	overrideBytesPerCall = 256 << 10
 )
-
-// checkSupport fails before anything has changed if the node lacks what a dry run and pruning need.
-func (im *overrideImport) checkSupport(ctx context.Context) error {
-	_, status, err := im.callBatch(ctx, []json.RawMessage{})
-	if status == http.StatusNotFound {
-		return errors.New("this node is too old for --prune and --dry-run: upgrade it, or name a newer one with --addr; " +
-			"nothing was imported")
-	}
-	return err
-}
 
 // send sets overrides in batches, and counts them.
 func (im *overrideImport) send(ctx context.Context, list []*client.Override) error {
@@ -43,7 +32,7 @@ func (im *overrideImport) send(ctx context.Context, list []*client.Override) err
 			}
 		case im.dryRun, im.prune: // a single call has no dry run, and would end a timed override
 			return err
-		case isRejection(status), status == http.StatusInsufficientStorage: // an older node, or only some of them fit
+		case isRejection(status), status == http.StatusInsufficientStorage: // by a proxy, or only some of them fit
 			if err := inParallel(ctx, list[:len(batch)], im.sendOne); err != nil {
 				return err
 			}
