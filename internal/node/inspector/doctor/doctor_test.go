@@ -67,7 +67,6 @@ func TestFindingsOfANode(t *testing.T) {
 			c.Membership.Farthest, c.Membership.Tick, c.Membership.WAN = 300*time.Millisecond, 200*time.Millisecond, true
 		}, "distance", true, "n2 ... 300ms"},
 		{"few forwards", func(_ *review, c *healthReport) { c.Forwards, c.ForwardsTimedOut = 20, 15 }, "", false, ""},
-		{"memory", func(_ *review, c *healthReport) { c.MemoryFull = true }, "memory", false, "no capacity"},
 		{"flood", func(_ *review, c *healthReport) { c.MemoryFull, c.Flooded = true, "daily" }, "memory", false, `"daily"`},
 		{"state", func(_ *review, c *healthReport) {
 			c.StateFailures = 3

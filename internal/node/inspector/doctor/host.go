@@ -43,11 +43,7 @@ func (w *review) checkFailures(name string, r *healthReport) {
 			"Packets are lost or owners are slow: look for findings about packets, and at the CPU usage of all nodes.")
 	}
 	if r.MemoryFull {
-		what := name + " has no capacity for new keys"
-		if r.Flooded != "" { // an older member names none
-			what += fmt.Sprintf(" of the limit %q", r.Flooded)
-		}
-		w.problem("memory", who, what+".",
+		w.problem("memory", who, fmt.Sprintf("%s has no capacity for new keys of the limit %q.", name, r.Flooded),
 			"Find the client that sends so many keys, or raise max_memory. You may also need to raise max_keys.")
 	}
 	if r.StateFailures > 0 {
