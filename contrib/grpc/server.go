@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -148,7 +147,8 @@ func headerOf(ctx context.Context) (h http.Header, host string) {
 
 func isBinary(name string) bool { return name != "-bin" && strings.HasSuffix(name, "-bin") }
 
-// fieldsOf returns the rate limit headers as metadata.
+// fieldsOf returns the rate limit headers as metadata. It omits grpc-retry-pushback-ms, which would replace the
+// client's backoff and ignore its deadline: all calls of a burst would retry for the same token.
 func fieldsOf(v *middleware.Verdict) metadata.MD {
 	h := http.Header{}
 	v.SetHeaders(h)
@@ -156,22 +156,7 @@ func fieldsOf(v *middleware.Verdict) metadata.MD {
 	for name, values := range h {
 		md.Set(name, values...) // in lower case
 	}
-	if !v.OK && v.Err == nil {
-		md.Set("grpc-retry-pushback-ms", pushback(v.RetryAfter))
-	}
 	return md
-}
-
-// maxPushback is the longest wait that a client's retry policy gets. gRPC waits inside the call, so a longer wait would
-// look like a server that hangs, and a call with a deadline would end in DEADLINE_EXCEEDED instead of the denial.
-const maxPushback = 5 * time.Second
-
-// pushback returns the only field that gRPC's own retries read. A negative number forbids a retry.
-func pushback(wait time.Duration) string {
-	if wait > maxPushback {
-		return "-1"
-	}
-	return strconv.FormatInt(roundUp(wait).Milliseconds(), 10)
 }
 
 func denial(v *middleware.Verdict) error {
