@@ -58,6 +58,8 @@ func TestOnlyAnAnsweredPreflightIsRefunded(t *testing.T) {
 		"allowed methods":                   {204, allow + "Methods: GET", "", 300},
 		"allowed headers":                   {200, allow + "Headers: X-Tenant", "OK", 300},
 		"a refused origin":                  {204, "Vary: Origin, Access-Control-Request-Method", "", 300},
+		"the answer of a router":            {200, "Allow: DELETE, GET, HEAD, PUT", "DELETE, GET, HEAD, PUT", 300},
+		"Allow on an error":                 {403, "Allow: GET", "", 10},
 		"an application that is down":       {502, "", "", 300},
 	} {
 		inBubble(t, perDay(10, "api"), func(t *testing.T, node *jatah.Node) {
@@ -85,6 +87,8 @@ func TestOnlyAnAnsweredPreflightIsRefunded(t *testing.T) {
 func TestForgedPreflightsGetNoMoreThanTheLimit(t *testing.T) {
 	limits := append(perDay(10, "api"), perDay(100, "large", "site")...)
 	limits = append(limits, jatah.Limit{Name: "child", Rate: jatah.PerDay(10), Parent: "site"},
+		jatah.Limit{Name: "planned", Rate: jatah.PerDay(10),
+			Plans: map[string]jatah.Quota{"trial": {Rate: jatah.PerDay(5)}, "pro": {Rate: jatah.PerDay(20)}}},
 		jatah.Limit{Name: "priced", Rate: jatah.PerDay(10), Costs: map[string]int64{"/verify": 5}})
 	strictFirst := func(node *jatah.Node, later m.Rule) []m.Rule {
 		return []m.Rule{{When: m.Path("/verify"), Limits: []m.RuleLimit{by(node, "api", m.ByIP)}}, later}
@@ -96,6 +100,7 @@ func TestForgedPreflightsGetNoMoreThanTheLimit(t *testing.T) {
 		want   int
 	}{
 		"by address":     {func(n *jatah.Node) []m.Rule { return one(by(n, "api", m.ByIP)) }, "/", 10},
+		"with plans":     {func(n *jatah.Node) []m.Rule { return one(by(n, "planned", m.ByIP)) }, "/", 20},
 		"under a parent": {func(n *jatah.Node) []m.Rule { return one(by(n, "child", m.ByIP)) }, "/", 10},
 		"with a cost":    {func(n *jatah.Node) []m.Rule { return one(by(n, "priced", m.ByIP)) }, "/verify", 2},
 		"without the keys": {func(n *jatah.Node) []m.Rule {
@@ -148,4 +153,33 @@ func TestTheOverrideOfAnAddressRaisesItsPreflights(t *testing.T) {
 		h := m.Limit(limiter(node, "api"), m.ByIP)(hello)
 		expect.Equal(t, "served", served(h, 60, func(int) *http.Request { return preflight() }), 40)
 	})
+}
+
+// These answers do not look like those of a CORS handler, so the preflights count. Behind a proxy, all of them do.
+func TestPreflightsThatCountLockOutNoCustomer(t *testing.T) {
+	for name, limit := range map[string]jatah.Limit{
+		"a higher rate": {Rate: jatah.PerHour(5),
+			Plans: map[string]jatah.Quota{"basic": {Rate: jatah.PerHour(10)}, "pro": {Rate: jatah.PerMinute(100)}}},
+		"a larger burst": {Rate: jatah.PerMinute(5), Plans: map[string]jatah.Quota{"pro": {Rate: jatah.PerDay(5000)}}},
+		"only plans":     {Rate: jatah.PerDay(0), Plans: proPlan},
+		"a window":       {Rate: jatah.PerDay(5), Algorithm: jatah.FixedWindow, Plans: proPlan},
+		"several rates":  {Rates: []jatah.Rate{jatah.PerSecond(50), jatah.PerDay(5)}, Plans: proPlan},
+	} {
+		limit.Name = "api"
+		inBubble(t, []jatah.Limit{limit}, func(t *testing.T, node *jatah.Node) {
+			byPlan := by(node, "api", m.ByAccount)
+			byPlan.Plan = func(*m.Request) string { return "pro" }
+			rules := mustNew(t, node, m.Config{Account: byHeader, Rules: []m.Rule{ruleOf(byPlan)}})
+			h := rules.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				io.WriteString(w, `{"message": "a proxy adds the CORS headers"}`)
+			}))
+			passed := 0
+			for range 30 {
+				if serve(h, preflight()) == 200 && serve(h, request("PUT", "/cart", someone, "Test-Account", "ada")) == 200 {
+					passed++
+				}
+			}
+			expect.Equal(t, name, passed, 30)
+		})
+	}
 }

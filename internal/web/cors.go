@@ -15,16 +15,18 @@ func ForgedPreflight(head http.Header) bool {
 	return slices.ContainsFunc(neverInPreflight, func(name string) bool { return len(head[name]) > 0 })
 }
 
-// maxPreflightBody is the longest body of an answer to a preflight. Some CORS handlers write "OK".
+// maxPreflightBody is the longest body of a CORS handler's answer. Some write "OK". Without this bound, a handler that
+// sets CORS headers on all responses would do its work for free.
 const maxPreflightBody = 16
 
-// AnswersPreflight reports whether a response comes from a CORS handler, and not from one that has ignored the method
-// and done its real work. Access-Control-Allow-Origin is no sign, because many applications add it to all responses.
-// A CORS handler that refuses the origin sends only Vary.
+// AnswersPreflight reports whether a response comes from a CORS handler or a router, and not from a handler that has
+// ignored the method and done its real work. Access-Control-Allow-Origin is no sign, because many applications add it
+// to all responses. A CORS handler that refuses the origin sends only Vary. A router sends Allow, with any body.
 func AnswersPreflight(status int, head http.Header, bytes int64) bool {
 	allows := len(head["Access-Control-Allow-Methods"])+len(head["Access-Control-Allow-Headers"]) > 0
 	varies := strings.Contains(strings.ToLower(strings.Join(head["Vary"], ",")), "access-control-request-")
-	return status < http.StatusMultipleChoices && bytes <= maxPreflightBody && (allows || varies)
+	fromCORSHandler := bytes <= maxPreflightBody && (allows || varies)
+	return status < http.StatusMultipleChoices && (fromCORSHandler || len(head["Allow"]) > 0)
 }
 
 // Bodyless drops the body of the response to a free preflight. Browsers never read that body. A client that forges a
