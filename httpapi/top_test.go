@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/testhttp"
 	"github.com/jatah-io/jatah/test/kit/testlog"
+	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 func (a *api) top(query string) (b bodies.Top) {
@@ -68,9 +69,10 @@ func TestDenialsAreLogged(t *testing.T) {
 		} {
 			t.Run(fmt.Sprint(call.path, on), func(t *testing.T) {
 				var log testlog.Log
-				a := newAPI(t, Config{LogDenials: on, Logger: log.Logger()},
+				node := testnode.Start(t, testnode.Config{LogDenials: on, Logger: log.Logger()},
 					perMinute("api", 1, 10), perMinute("other", 1, 10),
 					jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1})
+				a := apiOf(t, node, Config{})
 				a.acquire(`{"limit":"jobs","key":"x"}`)
 				for range 3 {
 					a.call("POST", call.path, call.body)

@@ -174,7 +174,8 @@ func (t keyTable) add(u use) {
 		t[u.name][positions] = map[string][]use{}
 	}
 	sameKind := func(a, b Key) bool {
-		return mayEqual(a, b) && a.claimed == b.claimed && a.address == b.address && a.term.kind == b.term.kind
+		sameSource := a.claimed == b.claimed && a.address == b.address && a.subnet == b.subnet
+		return mayEqual(a, b) && sameSource && a.term.kind == b.term.kind
 	}
 	group := t[u.name][positions]
 	if !slices.ContainsFunc(group[values], func(o use) bool { return slices.EqualFunc(o.parts, u.parts, sameKind) }) {

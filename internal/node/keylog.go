@@ -1,34 +1,27 @@
 package node
 
 import (
-	"cmp"
-	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
-// keyLogs is the goroutine that writes the logs of denials and of usage. It starts when the first log is turned on.
+// keyLogs is the state of the goroutine that writes the logs of denials and of usage.
 type keyLogs struct {
-	started sync.Once
 	writing sync.Mutex // makes Close wait for the records of the previous minute
-}
-
-// LogDenials turns the node's log of denials on, unless it is on already. A nil logger means the node's.
-func (n *Node) LogDenials(to *slog.Logger) {
-	n.core.Engine.LogDenials(cmp.Or(to, n.cfg.Logger))
-	n.keyLogs.started.Do(func() { go n.writeKeyLogs() })
 }
 
 // startKeyLogs turns on the logs that the Config asks for.
 func (n *Node) startKeyLogs() {
 	if n.cfg.LogDenials {
-		n.LogDenials(nil)
+		n.core.Engine.LogDenials(n.cfg.Logger)
 	}
 	if n.cfg.LogUsage {
 		n.core.Engine.LogUsage(n.cfg.Logger)
-		n.keyLogs.started.Do(func() { go n.writeKeyLogs() })
+	}
+	if n.cfg.LogDenials || n.cfg.LogUsage {
+		go n.writeKeyLogs()
 	}
 }
 

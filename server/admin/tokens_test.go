@@ -79,11 +79,12 @@ func TestAHashedCredentialIsNotListedLoggedOrSaved(t *testing.T) {
 	const credential = "example-credential"
 	digest := fmt.Sprintf("%x", sha256.Sum256([]byte(credential)))
 	dir := t.TempDir()
-	node := testnode.Start(t, testnode.Config{StateDir: dir}, jatah.Limit{Name: "api", Rate: jatah.PerDay(1)})
 	var log testlog.Log
+	node := testnode.Start(t, testnode.Config{StateDir: dir, Logger: log.Logger(), LogDenials: true},
+		jatah.Limit{Name: "api", Rate: jatah.PerDay(1)})
 	api, _ := node.Lookup("api")
 	key := middleware.ByHeader("X-Api-Key").Hashed()
-	rules, err := middleware.New(node, middleware.Config{Logger: log.Logger(), LogDenials: true,
+	rules, err := middleware.New(node, middleware.Config{
 		Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{{Limiter: api, Key: key}}}}})
 	ops, err2 := admin.New(node, admin.Config{Insecure: true})
 	if err := errors.Join(err, err2); err != nil {

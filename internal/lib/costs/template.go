@@ -51,20 +51,18 @@ func patternsOf(route string) []string {
 // understands only that parameter.
 var firstParameter = regexp.MustCompile(`\{:?\}([^/]*)`)
 
-// foreignSyntax finds text that is special in a router or a URL, but that a template compares byte for byte: brackets,
-// a query, an escape, a regular expression, an optional group, or a parameter such as that of /report-:id.
-var foreignSyntax = regexp.MustCompile(`[{}<>\[\]?#%\\|^]|\.[*+]|\$$|/[(+]|\(/|[-._]:\w`)
+// foreignSyntax finds what a router or a URL gives a meaning, but a template compares byte for byte: a query, an
+// escape, the rest of a parameter, or an optional group. Other punctuation is text, as in /sms/+1555 or /jcr:content.
+var foreignSyntax = regexp.MustCompile(`[{}<>?#%\\]|\(/|\(\.:`)
 
-// innerParameter finds a parameter that starts within an element, as Express allows in /v:version/x. A colon in the
-// last element usually starts a custom method, as in /v1/items:batch, and one before a capital belongs to a name, as in
-// /wiki/Special:Export/*. Both are ordinary text.
-var innerParameter = regexp.MustCompile(`:[a-z_][^/]*/.|/v:\w`)
+// foreignElement finds a whole element that is a parameter, as [id] is, or a regular expression: [0-9]+, .+ or (a|b).
+var foreignElement = regexp.MustCompile(`/(\[+(\.\.\.)?[[:alpha:]]\w*\]+|(\[.+\]|\.)[*+]|\([^/]*\|[^/]*\))(/|$)`)
 
 // isUnmatchable reports whether the paths that a route seems to stand for would miss its pattern.
 func isUnmatchable(route, pattern string) bool {
 	isPath := strings.HasPrefix(route, "/") || route == "*"
 	text := firstParameter.ReplaceAllString(pattern, "x$1")
-	isForeign := foreignSyntax.MatchString(text) || innerParameter.MatchString(text)
+	isForeign := foreignSyntax.MatchString(text) || foreignElement.MatchString(text)
 	return !isPath || isForeign || misplacedRest.MatchString(route)
 }
 

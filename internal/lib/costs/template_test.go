@@ -67,16 +67,17 @@ func TestAnOptionalFirstElementMatchesTheRoot(t *testing.T) {
 func TestRoutesThatNoPathMatchesAreReportedOnce(t *testing.T) {
 	unmatchable := []string{
 		"POST /export", "GET /users/{id}", "example.com/export", "https://example.com/*", "export", "^/export$",
-		"/export$", "/export?all=1", "/a%20b", "/a#b", "/users/[id]", "/api/.*", "/api/.+", "/(a|b)/x", `/users/\d+`,
-		"/:language?/export", "/report-:id", "/users(/:id)", "/users{/:id}", "/users/:id<int>", "/users/{id:[^/]+}",
-		"/users/{id", "/files/+", "/export(.:format)", "/<path:page>/edit", "/v2/{name:.+}/blobs", "/:path+/edit",
-		"/v:version/x", "/v:version/*", "/api/v:version", "/users/:id/rev:n/diff",
+		"/export?all=1", "/a%20b", "/a#b", "/users/[id]", "/api/.*", "/api/.+", "/(a|b)/x", `/users/\d+`,
+		"/:language?/export", "/users(/:id)", "/users{/:id}", "/users/:id<int>", "/users/{id:[^/]+}",
+		"/users/{id", "/export(.:format)", "/<path:page>/edit", "/v2/{name:.+}/blobs", "/:path+/edit",
+		"/docs/[[...page]]", "/r/[^/]+/x",
 	}
 	for _, route := range append([]string{
 		"*", "/", "/{$}", "/export", "/search*", "/v{n}/x", "/items/:id?", `/items/:id(\d+)?`, "/{id:[0-9]+}/x",
 		"/{path:.+}", "/scans/{id}.pdf*", "/:from-:to", "/jobs:run", "/jobs/{id}:stop", "/$batch", "/Products({id})",
 		"/c++", "/.well-known/*", "/shop.Orders/Get", "/v1/items:batch", "/v1/items:batch/", "/:version/items:batch",
-		"/wiki/Special:Export/*", "/:from-:to/x",
+		"/wiki/Special:Export/*", "/:from-:to/x", "/sms/+15551234567", "/content/jcr:content/*", "/users/:id/rev:n/diff",
+		"/v2/urn:li:person/*", "/items[0]/x", "/hosts/[::1]", "/users/auth0|7", "/quotes/^GSPC", "/shares/C$", "/v1.*",
 	}, unmatchable...) {
 		table := costs.New(map[string]int64{route: 2})
 		if err := table.CheckPathsOnce("api"); (err != nil) != slices.Contains(unmatchable, route) {
