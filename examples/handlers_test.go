@@ -29,7 +29,7 @@ func export(limiter *jatah.Limiter) http.Handler {
 
 func TestTheQuotaComesBackEachMonth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // The clock starts on 1 January 2000, at midnight UTC.
-		node, err := jatah.Start(t.Context(), jatah.Config{})
+		node, err := jatah.Start(t.Context(), jatah.Config{StateDir: "none"})
 		if err != nil {
 			t.Fatal(err)
 		}

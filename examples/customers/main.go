@@ -30,6 +30,7 @@ func run() (err error) {
 	if err != nil {
 		return err
 	}
+	cfg.StateDir = cmp.Or(cfg.StateDir, "none") // the database has the usage
 	node, err := jatah.Start(ctx, cfg)
 	if err != nil {
 		return err

@@ -120,7 +120,7 @@ func (r *Registry) putDefault(l spec.Spec, checkChange func(old, next *spec.Spec
 			"define one limit for all users, and give each a key, and its own rate with Limiter.With; "+
 			"remove unused limits with Undefine", maxDefaults, l.Name)
 	}
-	if err := spec.Check(&l, old, r.findParentOfDefault); err != nil {
+	if err := cmp.Or(spec.Check(&l, old, r.findParentOfDefault), r.checkCountsKept(&l)); err != nil {
 		return err
 	}
 	r.sources.Put(sources.Default, l.Name, &l)

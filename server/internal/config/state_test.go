@@ -45,7 +45,7 @@ func TestOnlyNoneTurnsTheStateOff(t *testing.T) {
 	}
 	expect.Equal(t, "a directory named none", mustMerge(t, "state_dir: ./none").Node.StateDir, "./none")
 	embedded, err := nodeconfig.FromEnv([]string{"HOME=/home/ada", "JATAH_STATE_DIR=none"})
-	if err != nil || embedded.StateDir != "" {
+	if err != nil || embedded.StateDir != "none" {
 		t.Errorf("an embedded node has the directory %q: %v", embedded.StateDir, err)
 	}
 }

@@ -60,8 +60,10 @@ func TryOpen(ctx context.Context, cfg Config) (*jatah.Node, error) {
 	return open(ctx, cfg, ServerConfig{})
 }
 
-// TryStart is jatah.Start with the limits of a file. The caller closes the node.
+// TryStart is jatah.Start with the limits of a file. StateDir defaults to "none", so that a test may define monthly
+// quotas. The caller closes the node.
 func TryStart(ctx context.Context, cfg Config) (*jatah.Node, error) {
+	cfg.StateDir = cmp.Or(cfg.StateDir, "none")
 	n, err := node.Start(ctx, cfg.internal(), ServerConfig{Limits: Specs(cfg.Limits)})
 	return (*jatah.Node)(n), err
 }
