@@ -19,6 +19,7 @@ func TestKeysComeInPagesAndCanBeNamedAgain(t *testing.T) {
 		w := a.want(200, "GET /v1/keys?limit=api&count=1&cursor="+cursor, "",
 			`"missing":[]`, `"used":4,`, `"remaining":6,`, `"burst":10,`)
 		page := bodyAs[bodies.KeyPage](t, w, 200)
+		page.RestoreKeys()
 		if len(page.Keys) != 1 {
 			t.Fatalf("got %s, want one key", w.Body)
 		}

@@ -45,6 +45,9 @@ func (b *Budget) FitsBacklog() bool {
 // ForDenials returns the bytes that the part Denials may take, even if the budget is full.
 func (b *Budget) ForDenials() int64 { return min(b.share(64), 32<<20) }
 
+// ForListing returns the bytes of the names that a listing of keys may keep for its next pages.
+func (b *Budget) ForListing() int64 { return min(b.share(32), 16<<20) }
+
 // ForPublished returns the bytes that published limits may take. They are not counted in the budget.
 func (b *Budget) ForPublished() int64 { return b.share(4) }
 

@@ -28,6 +28,9 @@ type Query struct {
 	Match func(key string) bool // runs under a lock, and must not retain key
 	Count int                   // at least 1
 	Above int                   // if positive, select the fullest keys that have used at least this percentage
+
+	// Listing, if not nil, serves the page if it can, and otherwise gets the names of the next pages too.
+	Listing *Listing
 }
 
 // Key is the usage of one key, in tokens or permits.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"sync"
 
 	"github.com/vmihailenco/msgpack/v5"
 	"github.com/vmihailenco/msgpack/v5/msgpcode"
@@ -64,12 +65,26 @@ func isBytes(v reflect.Value) bool {
 
 // eachField calls f for the encoded fields of a struct.
 func eachField(v reflect.Value, f func(reflect.Value)) {
-	for i := range v.NumField() {
-		field := v.Type().Field(i)
-		if field.IsExported() && field.Tag.Get("msgpack") != "-" {
-			f(v.Field(i))
+	for _, i := range encodedFields(v.Type()) {
+		f(v.Field(i))
+	}
+}
+
+// fieldsByType caches the results of encodedFields, because reading a field's tag costs more than encoding the field.
+var fieldsByType sync.Map
+
+func encodedFields(t reflect.Type) (indexes []int) {
+	if cached, ok := fieldsByType.Load(t); ok {
+		indexes, _ = cached.([]int)
+		return indexes
+	}
+	for i := range t.NumField() {
+		if field := t.Field(i); field.IsExported() && field.Tag.Get("msgpack") != "-" {
+			indexes = append(indexes, i)
 		}
 	}
+	fieldsByType.Store(t, indexes)
+	return indexes
 }
 
 // Unmarshal reads what Marshal wrote into the zero value that pointer points to. It copies all bytes. It skips the

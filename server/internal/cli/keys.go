@@ -131,6 +131,7 @@ func (f *keysFlags) page(ctx context.Context, limit, cursor string) (page bodies
 		status, answer, err := f.node.call(ctx, http.MethodGet, "/v1/keys?"+query.Encode(), nil, http.StatusOK)
 		if err == nil {
 			err = f.node.decode(answer, &page)
+			page.RestoreKeys()
 			return page, err
 		}
 		if status != http.StatusServiceUnavailable || try == pageTries {

@@ -9,6 +9,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -37,11 +38,15 @@ type Scanner struct {
 	core    *core.Node
 	members *members.Directory
 	scans   chan struct{} // a semaphore for the scans of this node's keys
+
+	listing     atomic.Pointer[listing] // the names for the next pages of the latest listing, or nil
+	dropListing *time.Timer
 }
 
 // New creates the scanner of a node, and serves the requests of other members for the node's keys.
 func New(c *core.Node, m *members.Directory) *Scanner {
 	sc := &Scanner{core: c, members: m, scans: make(chan struct{}, maxScans)}
+	sc.dropListing = time.AfterFunc(0, func() { sc.listing.Store(nil) })
 	c.Topics.Handle(scanTopic, sc.handleScan)
 	return sc
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/lib/cidr"
@@ -26,6 +27,8 @@ const (
 	maxScans = 2
 	// maxPageBytes bounds the keys of one page together.
 	maxPageBytes = fanout.MaxResponse
+	// keepListing is how long a node keeps the names for a next page that nobody asks for.
+	keepListing = 10 * time.Second
 )
 
 // ScanRequest selects the keys of [Scanner.ScanAll]. Members exchange it, so add new fields at its end.
@@ -169,7 +172,8 @@ func (sc *Scanner) handleScan(ctx context.Context, _ string, request []byte) ([]
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	query := keyscan.Query{Limit: q.Limit, After: q.After, Match: q.Matches, Count: q.Count, Above: q.Above}
+	query := keyscan.Query{Limit: q.Limit, After: q.After, Match: q.Matches, Count: q.Count, Above: q.Above,
+		Listing: sc.listingFor(q)}
 	a, err := sc.core.Engine.Scan(ctx, query)
 	if err != nil {
 		return nil, err
@@ -181,4 +185,33 @@ func (sc *Scanner) handleScan(ctx context.Context, _ string, request []byte) ([]
 		response = wire.Marshal(&a)
 	}
 	return response, nil
+}
+
+// A listing is the keyscan.Listing of one request, without its cursor.
+type listing struct {
+	request ScanRequest
+	keyscan.Listing
+}
+
+// listingFor returns the Listing for a later page, and nil for a first page, which most searches never get beyond.
+//
+// A node keeps only the latest Listing. Mode Split gets none, because a key that is in use all the time may get its
+// first share at this node during the listing.
+func (sc *Scanner) listingFor(q ScanRequest) *keyscan.Listing {
+	isFirst := q.After == keyscan.Name{}
+	q.After = keyscan.Name{}
+	l := sc.listing.Load()
+	isSame := l != nil && l.request == q
+	if isFirst || sc.isSplit(q.Limit) {
+		if isSame {
+			sc.listing.CompareAndSwap(l, nil)
+		}
+		return nil
+	}
+	if !isSame {
+		l = &listing{request: q}
+		sc.listing.Store(l)
+	}
+	sc.dropListing.Reset(keepListing)
+	return &l.Listing
 }

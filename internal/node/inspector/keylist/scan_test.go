@@ -1,6 +1,7 @@
 package keylist
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -33,5 +34,31 @@ func TestASearchFindsWholePartsInAllLimits(t *testing.T) {
 		if !slices.Equal(got, want[:count]) || more != (count < len(want)) {
 			t.Errorf("at most %d: %q, more: %v", count, got, more)
 		}
+	}
+}
+
+func TestLaterPagesShareAScan(t *testing.T) {
+	const total, count = 3000, 10
+	c := testcore.Standalone(t)
+	l := testcore.Define(t, c, "a")
+	var want, got []string
+	for i := range total {
+		want = append(want, fmt.Sprintf("%04d", i))
+		hybrid.Correction{N: 1}.Apply(t.Context(), hybrid.Receipt{Limiter: l, Key: want[i]})
+	}
+	matches := 0
+	q := keyscan.Query{Count: count, Listing: new(keyscan.Listing), Match: func(string) bool { matches++; return true }}
+	for more := true; more; more = q.After != (keyscan.Name{}) {
+		page, err := c.Engine.Scan(t.Context(), q)
+		if err != nil || len(page.Keys) != count {
+			t.Fatalf("after %q: %d keys (%v), want %d", q.After, len(page.Keys), err, count)
+		}
+		for _, k := range page.Keys {
+			got = append(got, k.Name.Key)
+		}
+		q.After = page.Last
+	}
+	if !slices.Equal(got, want) || matches > 5*total {
+		t.Errorf("got %d keys in %d matches, want each of %d once, in order, in a few matches", len(got), matches, total)
 	}
 }
