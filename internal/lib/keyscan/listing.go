@@ -8,8 +8,8 @@ import (
 // A Listing keeps the names that a scan has found beyond its page, for the next pages of the same query. Records are
 // not sorted, so each scan reads all of them, and a scan for each page would take quadratic time.
 //
-// A key that is first used after the scan is missing from those pages. So whoever asks for a first page must replace the
-// Listing. The zero value has no names. Hold the lock while you use it.
+// A key that is first used after the scan is missing from those pages. So whoever asks for a first page must replace
+// the Listing. The zero value has no names. Hold the lock while you use it.
 type Listing struct {
 	sync.Mutex
 	After, Last Name   // Names has the names in (After, Last]; a zero Last is the end
