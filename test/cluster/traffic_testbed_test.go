@@ -27,9 +27,9 @@ import (
 
 var testbedLimits = []jatah.Limit{
 	{Name: "api", Rate: jatah.PerMinute(100), Mode: jatah.Hybrid},
-	{Name: "daily", Rate: jatah.PerDay(10000), Algorithm: jatah.FixedWindow},
+	{Name: "daily", Rate: jatah.PerDay(10000), Algorithm: jatah.FixedWindow, Mode: jatah.Strict}, // loads the owners
 	{Name: "exact", Rate: jatah.PerDay(10000), Fallback: jatah.FallbackWait},
-	{Name: "login", Rate: jatah.PerHour(50)},
+	{Name: "login", Rate: jatah.PerHour(40)},
 	{Name: "site", Rate: jatah.PerDay(10_000_000)},
 	{Name: "customer", Rate: jatah.PerDay(10000), Parent: "site"},
 }

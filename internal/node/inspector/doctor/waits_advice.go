@@ -25,11 +25,11 @@ func explainWaits(cause hybrid.WaitCause, w hybrid.Waits, nodes int) (reason, ad
 		return fmt.Sprintf("Large costs: requests cost up to %d tokens, but %s lets each of %d nodes spend only %d.",
 			w.Cost, quota, nodes, hybrid.MaxLocalCost(s, nodes)), adviseLocal(s, nodes, w.Cost)
 	case hybrid.WaitSlowQuota:
-		return fmt.Sprintf("Slow quota: %s takes over ten minutes to refill.", quota),
-			adviseLocal(s, nodes, w.Cost) + " Change nothing if users must see their balance."
+		return fmt.Sprintf("Slow quota: %s has a burst below %d, and takes over ten minutes to refill.", quota,
+			hybrid.MinSlowBurst), adviseLocal(s, nodes, w.Cost) + " Change nothing if it is small on purpose, as for logins."
 	case hybrid.WaitSeveralRates:
-		return fmt.Sprintf("Several rates: %s takes over ten minutes to refill, and has no short rate whose burst fits "+
-				"four times into each longer rate.", quota),
+		return fmt.Sprintf("Several rates: %s has a burst below %d, takes over ten minutes to refill, and has no short "+
+				"rate whose burst fits four times into each longer rate.", quota, hybrid.MinSlowBurst),
 			adviseLocal(s, nodes, w.Cost) + " Or change `rates` so that it has such a rate."
 	case hybrid.WaitLowBalance:
 		return "Keys near their limit: the owner decides a key's last tokens, so that none is spent twice.",
@@ -110,11 +110,11 @@ func describeExcess(s spec.Spec, nodes int, cost int64) string {
 func localBurst(s spec.Spec, nodes int, cost int64) int64 {
 	// The allowance pool is a half or a twentieth of the burst. It must hold the cost twice, or once for each other node.
 	others := int64(nodes - 1)
-	candidates := []int64{0, 2 * 2 * cost, 20 * 2 * cost, 2 * others * cost, 20 * others * cost}
+	candidates := []int64{0, hybrid.MinSlowBurst, 2 * 2 * cost, 20 * 2 * cost, 2 * others * cost, 20 * others * cost}
 	slices.Sort(candidates)
 	for _, candidate := range candidates {
 		burst := max(candidate, s.Capacity(), minHybridBurst(nodes))
-		if raised := withBurst(s, burst); hybrid.MaxLocalCost(raised, nodes) >= cost {
+		if hybrid.MaxLocalCost(withBurst(s, burst), nodes) >= cost {
 			return burst
 		}
 	}
