@@ -190,10 +190,7 @@ func (ts *Topics) Call(ctx context.Context, node, topic string, request []byte) 
 	} else {
 		b, err = ts.cluster.Call(ctx, node, encodeRequest(topic, request))
 	}
-	switch {
-	case errors.Is(err, cluster.ErrRemote): // older versions do not serve calls
-		return nil, fmt.Errorf("%w: %q at %s: %w", ErrUnknownTopic, topic, node, err)
-	case err != nil:
+	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNoResponse, err)
 	}
 	return decodeResponse(topic, b)

@@ -37,7 +37,7 @@ func (f *limitsFlags) putLimit(ctx context.Context, w io.Writer, name string, bo
 	node := f.node
 	if isNew {
 		node = node.withHeader("If-None-Match", "*")
-	} else if tag := old.Header.Get("ETag"); tag != "" { // an older node gives none
+	} else if tag := old.Header.Get("ETag"); tag != "" { // a proxy that compresses may drop it
 		node = node.withHeader("If-Match", tag)
 	}
 	status, answer, err := node.call(ctx, http.MethodPut, limitPath(name), body, http.StatusOK, http.StatusCreated)
