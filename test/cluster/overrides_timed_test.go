@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	entries "github.com/jatah-io/jatah/internal/node/published"
+	"github.com/jatah-io/jatah/internal/node/registry"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/testnode"
@@ -57,38 +57,54 @@ func TestAContractAppliesAgainAfterARaise(t *testing.T) {
 	}
 }
 
-// A node of 60de3031 applies only the first override of an entry, so the entry must begin with the one in force.
-func TestTheRegisterHasTheOverrideInForceFirst(t *testing.T) {
+// Each contract may get a raise at some time, and all of them together must not fill the memory.
+func TestAnEndedRaiseFreesItsMemory(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		cfg := withAPI("")
-		cfg.SyncInterval = time.Second // makes the idle minutes cheap
-		c := testnode.StartCluster(t, 3, cfg)
-		stored := func(n *jatah.Node, key string) jatah.Rate {
-			name := entries.OverrideName("api", spec.Override{Key: key})
-			value, _ := testnode.Internal(n).Registry().Register().Get(name)
-			o, err := entries.DecodeOverride(name, value)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return o.Rate
-		}
-		ada, bob := jatah.Override{Key: "ada"}, jatah.Override{Key: "bob"}
-		setAPIOverrides(t, c.Node(1), daily(ada, 50, 0), daily(bob, 50, 0))
-		setAPIOverrides(t, c.Node(2), daily(ada, 500, 5*time.Second), daily(bob, 500, 5*time.Second))
-		expect.Equal(t, "during the raise", stored(c.Node(3), "ada"), jatah.PerDay(500))
-
-		// The others restore bob's old contract later than node 3 changes it, and must still lose.
-		c.Net.Isolate(testnode.Addr(3))
-		setAPIOverrides(t, c.Node(3), daily(bob, 70, 0))
+		n, ada := startN1(t, withAPI("")), jatah.Override{Key: "ada"}
+		memory := testnode.Internal(n).Core().Overrides.Memory
+		setAPIOverrides(t, n, daily(ada, 50, 0))
+		before := memory()
+		setAPIOverrides(t, n, daily(ada, 500, 5*time.Second))
 		time.Sleep(70 * time.Second)
-		c.Net.Heal()
+		expect.Equal(t, "bytes", memory(), before)
+		wantQuota(t, "after the raise", "ada", 50, n)
+	})
+}
+
+// Somebody cancels a subscription at the end of its period by setting the same quota again, with an end.
+func TestAnEndOnAPermanentQuotaIsNotIgnored(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n, ada := startN1(t, withAPI("")), jatah.Override{Key: "ada"}
+		setAPIOverrides(t, n, daily(ada, 50, 0))
+		err := n.SetOverride(t.Context(), "api", daily(ada, 50, time.Minute))
+		expect.ErrorSays(t, "the same quota with an end", err, jatah.ErrInvalid, "first remove the permanent override")
+		expect.Is(t, "RemoveOverride", n.RemoveOverride(t.Context(), "api", ada), nil)
+		setAPIOverrides(t, n, daily(ada, 50, time.Minute))
 		time.Sleep(time.Minute)
-		for _, n := range c.Nodes() {
-			expect.Equal(t, "after the raise", stored(n, "ada"), jatah.PerDay(50))
+		wantQuota(t, "after the cancellation", "ada", 10, n)
+	})
+}
+
+func TestHarmlessEndsAreAccepted(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n, ada, bob := startN1(t, withAPI("")), jatah.Override{Key: "ada"}, jatah.Override{Key: "bob"}
+		setAPIOverrides(t, n, daily(ada, 50, time.Minute))
+		setAPIOverrides(t, n, daily(ada, 50, time.Hour)) // a trial is extended
+		setAPIOverrides(t, n, daily(ada, 50, 0))         // and becomes a contract
+		for range 2 {                                    // a list is restored
+			setAPIOverrides(t, n, daily(bob, 50, 0), daily(bob, 50, time.Hour))
 		}
-		wantQuota(t, "of ada", "ada", 50, c.Nodes()...)
-		wantQuota(t, "of bob", "bob", 70, c.Nodes()...)
+		results, err := testnode.Internal(n).Registry().ImportOverrides(t.Context(), "api",
+			[]spec.Override{spec.Override(daily(ada, 50, time.Hour))}, registry.ImportOptions{})
+		expect.Is(t, "an import", errors.Join(err, results[0].Err), nil)
+
+		setAPIOverrides(t, n, jatah.Override{Key: "evil", Block: true})
+		setAPIOverrides(t, n, jatah.Override{Key: "evil", Block: true, Until: time.Now().Add(time.Second)})
+		time.Sleep(time.Second)
+		expect.Equal(t, "blocked after the timed block", takeAPI(t, n, "evil", 1).Blocked, true)
 	})
 }
 

@@ -6,7 +6,6 @@
 package replicated
 
 import (
-	"bytes"
 	"container/heap"
 	"fmt"
 	"maps"
@@ -212,23 +211,6 @@ func (r *Register) Commit(c Change) {
 			r.store(*w, now)
 		}
 	}
-}
-
-// Succeed replaces the value old of a name with one that never expires, and reports whether the name had that value.
-// The write directly follows the old one in the order of writes. So it loses to every other later write, even to one
-// that this node has not seen, and all nodes that make it have the same record. They must all give the same value.
-func (r *Register) Succeed(name string, old, value []byte) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	was := r.tableOf(name).records[name]
-	if !was.live() || !bytes.Equal(was.Value, old) {
-		return false
-	}
-	r.store(record{Name: name, Version: was.Version, Origin: was.Origin + 1, Value: value}, time.Now())
-	if r.unsaved != nil {
-		r.unsaved[name] = true
-	}
-	return true
 }
 
 // isNewer reports whether a record supersedes the stored one. Called with mu held.

@@ -9,9 +9,7 @@ import (
 
 // A key has at most one timed and one permanent override, and likewise for blocks. The timed one applies until it ends.
 //
-// Both are one entry of the register: the timed override, followed by the permanent one that it has displaced. An older
-// build skips the second, and so applies the right one. With two entries, a permanent override that such a build has
-// replaced and then removed would come back.
+// Both are one entry of the register: the timed override, followed by the permanent one that it has displaced.
 
 // Timed reports whether the override has an end.
 func (o *Override) Timed() bool { return !o.Until.IsZero() }
@@ -51,14 +49,7 @@ func (o Override) Over(old *Override) *Override { return o.set(old, false) }
 func (o Override) Beneath(old *Override) *Override { return o.set(old, true) }
 
 func (o Override) set(old *Override, keepTimed bool) *Override {
-	var timed, permanent *Override
-	for each := range old.InForce(o.At).Both() {
-		if each.Timed() {
-			timed = each
-		} else {
-			permanent = each
-		}
-	}
+	timed, permanent := old.InForce(o.At).timed(), old.permanent()
 	for _, other := range []*Override{permanent, timed} {
 		if other != nil && other.At.Equal(o.At) { // callers tell overrides apart by At
 			o.At = o.At.Add(time.Nanosecond)
@@ -67,7 +58,7 @@ func (o Override) set(old *Override, keepTimed bool) *Override {
 	switch {
 	case o.Timed():
 		o.displaced = permanent
-	case timed != nil && (keepTimed || permanent != nil && sameEffect(o.Override, permanent.Override)):
+	case timed != nil && (keepTimed || o.Repeats(old)):
 		kept := *timed
 		kept.displaced = &o
 		return &kept
@@ -75,8 +66,27 @@ func (o Override) set(old *Override, keepTimed bool) *Override {
 	return &o
 }
 
-func sameEffect(a, b spec.Override) bool {
-	return a.Plan == b.Plan && spec.Describe(spec.QuotaOf(&a)) == spec.Describe(spec.QuotaOf(&b))
+// Repeats reports whether o has the plan or quota of the permanent override of an entry, which may be nil.
+func (o *Override) Repeats(entry *Override) bool {
+	p := entry.permanent()
+	return p != nil && o.Plan == p.Plan &&
+		spec.Describe(spec.QuotaOf(&o.Override)) == spec.Describe(spec.QuotaOf(&p.Override))
+}
+
+// timed returns the timed override of an entry, or nil. o may be nil.
+func (o *Override) timed() *Override {
+	if o != nil && o.Timed() {
+		return o
+	}
+	return nil
+}
+
+// permanent returns the permanent override of an entry, or nil. o may be nil.
+func (o *Override) permanent() *Override {
+	if o != nil && o.Timed() {
+		return o.displaced
+	}
+	return o
 }
 
 // Without returns what remains of an entry when one of its overrides is removed, or nil.
