@@ -7,10 +7,11 @@ import "github.com/jatah-io/jatah/httpapi"
 func (l *loader) checkHTTP() {
 	c := &l.cfg
 	authenticates := c.TokensFile != "" || c.TLS.requiresCertificate()
+	if authenticates && c.InsecureHTTP { // no error, because a rejected reload would leave the port open
+		l.warn("insecure_http has no effect, because callers need a token or a client certificate: remove it")
+		c.InsecureHTTP = false
+	}
 	switch {
-	case authenticates && c.InsecureHTTP:
-		l.problem(l.at[insecureHTTPPath], insecureHTTPPath,
-			"has no effect, because callers need a token or a client certificate: remove it")
 	case isLoopback(c.HTTP):
 	case c.TokensFile == "" && c.InsecureAdmin:
 		l.warn("insecure_admin: anyone who can reach %s may change limits, reset keys and forget members", c.HTTP)

@@ -202,15 +202,17 @@ func TestAnExposedAPINeedsCredentialsOrAnOptOut(t *testing.T) {
 		"http: n1.example:1\ncluster: {insecure: true}":                          remedy,
 		"http: 0.0.0.0:1" + https + "}":                                          remedy,
 		"http: 0.0.0.0:1" + https + ", client_ca_file: a, client_auth: request}": remedy,
-
-		"insecure_http: true\ntokens_file: t":                  "insecure_http: has no effect",
-		"insecure_http: true" + https + ", client_ca_file: a}": "insecure_http: has no effect",
 	} {
 		_, err := Merge(&Document{Name: "jatah.yaml", Data: []byte(file)}, nil, nil)
 		expectError(t, file, err, want)
 	}
 	cfg := mustMerge(t, "http: 0.0.0.0:1", "JATAH_INSECURE_HTTP=true")
 	expect.Equal(t, "Insecure of Access", cfg.Access().Insecure, true)
+	for _, credentials := range []string{"\ntokens_file: t", https + ", client_ca_file: a}"} {
+		cfg := mustMerge(t, "http: 0.0.0.0:1"+credentials, "JATAH_INSECURE_HTTP=true")
+		expect.Equal(t, "Insecure beside credentials", cfg.Access().Insecure, false)
+		expect.Equal(t, "a warning", strings.HasPrefix(cfg.Warnings[0], "insecure_http has no effect"), true)
+	}
 }
 
 func TestAnExposedAPIGetsAWarning(t *testing.T) {
