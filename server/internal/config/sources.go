@@ -134,7 +134,9 @@ func (s *Sources) findFiles() {
 	for _, path := range l.cfg.Envoy.Config {
 		s.envoyFiles = append(s.envoyFiles, yamlFiles{path: path, at: l.at[envoyConfigPath]})
 	}
+	known := s.credentials // these stay, because the node keeps using them if it rejects the new settings
 	s.credentials = map[string]credentialFile{}
+	maps.Copy(s.credentials, known)
 	for _, path := range l.cfg.credentialFiles() {
 		s.credentials[*path] = credentialFile{}
 	}
@@ -152,6 +154,18 @@ func (s *Sources) readNamedFiles() {
 		credentials[path] = readCredentialFile(path)
 	}
 	s.credentials = credentials
+}
+
+// WithCredentials returns a copy of s in which some secret, token or TLS files have the content of a later snapshot.
+func (s *Sources) WithCredentials(later *Sources, paths ...string) *Sources {
+	next := *s
+	next.credentials = maps.Clone(s.credentials)
+	for _, path := range paths {
+		if _, ok := s.credentials[path]; ok {
+			next.credentials[path] = later.credentials[path]
+		}
+	}
+	return &next
 }
 
 // allYAMLFiles returns limits_dir and the paths of envoy.config.

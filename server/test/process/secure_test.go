@@ -60,7 +60,7 @@ func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 	good := textOf(t, a.Dir+"/n1-key.pem")
 	file("n1-key.pem", old)
 	s.signal(syscall.SIGHUP)
-	text, _ := s.waitLog("configuration rejected, nothing was changed")["error"].(string)
+	text, _ := s.waitLog("configuration rejected")["error"].(string)
 	if !substr.InOrder(text, "cert_file ... n1.pem ... n1-key.pem") {
 		t.Errorf("the log says %q", text)
 	}
