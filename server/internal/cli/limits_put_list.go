@@ -27,6 +27,7 @@ func (f *limitsFlags) putList(ctx context.Context, w, log io.Writer, all []defin
 			fmt.Fprintf(log, "skipped %s, which comes from %s\n", printable(d.name), source)
 			continue
 		}
+		d.keepMeaning(log)
 		status, answer, err := f.node.call(ctx, http.MethodPut, limitPath(d.name), d.body, http.StatusOK, http.StatusCreated)
 		switch {
 		case status == http.StatusBadRequest, status == http.StatusConflict, status == http.StatusRequestEntityTooLarge:
