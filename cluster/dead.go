@@ -30,6 +30,8 @@ type processInfo struct {
 	died  time.Time                      // when its death was proven, or zero
 	left  bool                           // it announced that it was leaving
 
+	tunneled atomic.Bool // it has had a tunnel, and has passed no test of UDP since; may be used without the lock
+
 	accepted []byte // the metadata that memberlist last reported as alive
 }
 
@@ -38,7 +40,8 @@ func (t *processInfo) dead() bool           { return !t.died.IsZero() }
 
 // Dead reports whether a process is provably dead: its address refuses connections, another process responds there, it
 // announced that it left, or it was removed with Forget. Neither a timeout nor a new process of the same name at
-// another address is proof. Dead takes at most 300 ms, and returns false for an unknown process.
+// another address is proof, and nor is a refusal for a process that needs a tunnel: its address may be that of a proxy,
+// which refuses connections while it restarts. Dead takes at most 300 ms, and returns false for an unknown process.
 // A stateless node neither probes nor can be probed, so it knows only of servers that have left.
 //
 // Call it only for a process that is already unresponsive, because a firewall that refuses connections looks like a
@@ -148,9 +151,10 @@ func (g *gossip) probeSharedAddresses() {
 
 // recordDeaths marks all processes at an address as dead, except the one that responded. Called with mu held.
 func (g *gossip) recordDeaths(res probeResult) {
-	for _, t := range g.processes {
+	for wire, t := range g.processes {
 		switch {
 		case t.addr() != res.addr:
+		case res.outcome == transport.Refused && (g.transport.Tunnel(wire) != nil || t.tunneled.Load()): // See Dead.
 		case t.since.After(res.began): // The process may have started after the probe.
 		case t.proc != res.proc && !t.dead():
 			t.died = time.Now()

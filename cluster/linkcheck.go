@@ -6,27 +6,31 @@ import (
 	"time"
 )
 
-// LinkStatus reports which kinds of traffic from this node reach a member and are acknowledged. A tunnel counts as UDP.
+// echoTimeout is how long CheckLink waits for the responses.
+const echoTimeout = time.Second
+
+// LinkStatus reports which kinds of traffic from this node reach a member and are acknowledged in a packet. Packets use
+// the tunnel, if there is one.
 type LinkStatus struct {
-	Packet    bool          // a small UDP packet
-	Full      bool          // a UDP packet of Config.PacketSize
-	Stream    bool          // a TCP stream
-	RoundTrip time.Duration // of the small packet; 0 unless the response came by UDP
+	Packet bool // a small packet
+	Full   bool // a packet of Config.PacketSize
+	Stream bool // a new TCP stream
 }
 
-// CheckLink tests the direct link to another stateful node with a small packet, a full packet and a stream. It requests
-// each response first by UDP and then by TCP, which distinguishes the two directions as well as the two protocols. It
+// CheckLink tests the direct link to another stateful node with a small packet, a full packet and a stream. It
 // retransmits lost packets and takes at most a second. It fails if the member is unknown or the node is closed.
 func (c *Cluster) CheckLink(ctx context.Context, to string) (LinkStatus, error) {
 	p, err := c.peer(to)
 	if err != nil {
 		return LinkStatus{}, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, echoTimeout)
+	defer cancel()
 	var r LinkStatus
 	var wg sync.WaitGroup
-	wg.Go(func() { r.Packet, r.RoundTrip = p.rpc.Echo(ctx, 1) })
-	wg.Go(func() { r.Full, _ = p.rpc.Echo(ctx, c.MaxMessage()) })
-	wg.Go(func() { r.Stream, _ = p.rpc.Echo(ctx, c.MaxMessage()+1) })
+	wg.Go(func() { r.Packet = p.rpc.Echo(ctx, 1) })
+	wg.Go(func() { r.Full = p.rpc.Echo(ctx, c.MaxMessage()) })
+	wg.Go(func() { r.Stream = p.rpc.Echo(ctx, c.MaxMessage()+1) })
 	wg.Wait()
 	if c.ctx.Err() != nil {
 		return LinkStatus{}, ErrClosed

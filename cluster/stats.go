@@ -18,6 +18,17 @@ type Stats struct {
 	LookupErrors          int64 // of Config.Join and Config.Servers
 }
 
+// Tunnels returns the sorted names of the members whose packets use TCP, because UDP fails.
+func (c *Cluster) Tunnels() (names []string) {
+	s := c.snap.Load()
+	for _, m := range s.view.Members {
+		if p := s.byName[m.Name]; p != nil && c.gossip != nil && c.gossip.transport.Tunnel(p.wire) != nil {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
+
 // counters has what package rpc does not count.
 type counters struct {
 	dropMalformed, dropForeign, dropBusy atomic.Int64

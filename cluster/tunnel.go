@@ -17,13 +17,15 @@ import (
 //
 //  1. A node tests a link when it joins, and when the link stalls. A full UDP packet must pass each way.
 //  2. If the test fails, the node dials the other one as a stateless node would. Each end sends on the stream once it
-//     has the other's greeting.
+//     has the other's greeting. If both have dialed, they keep the stream of the lower process ID.
 //  3. The node that has dialed goes on testing, and closes the stream when UDP works again.
 
 const (
 	// linkPause is the least time between two tests of a link, and failedLinkPause that after a failed test.
 	linkPause       = time.Second
 	failedLinkPause = 5 * time.Second
+	// redialPause replaces linkPause for a link that has lost its tunnel, which must be back before the leases end.
+	redialPause = 100 * time.Millisecond
 	// healedAfter is how many tests in a row must pass before a tunnel closes.
 	healedAfter = 3
 )
@@ -39,7 +41,11 @@ func (g *gossip) watchLink(p *peer) {
 		defer p.watched.Store(false)
 		for g.setLinkErr(p, g.repairLink(p)) && g.sleep(failedLinkPause) {
 		}
-		g.sleep(linkPause)
+		if p.tunneled.Load() {
+			g.sleep(redialPause)
+		} else {
+			g.sleep(linkPause)
+		}
 	})
 }
 
@@ -54,13 +60,22 @@ func (g *gossip) watchMembers() {
 	}
 }
 
+// testUDP reports whether a full packet passes each way.
+func (p *peer) testUDP(ctx context.Context, timeout time.Duration) bool {
+	passed := p.rpc.TestUDP(ctx, timeout)
+	if passed {
+		p.tunneled.Store(false)
+	}
+	return passed
+}
+
 // repairLink keeps a tunnel open for as long as UDP fails. It returns an error if the peer responds, but accepts none.
 func (g *gossip) repairLink(p *peer) error {
-	for failed := !p.rpc.TestUDP(g.ctx, g.stragglerTimeout()); failed && g.transport.Tunnel(p.wire) == nil; {
+	for failed := !p.testUDP(g.ctx, g.stragglerTimeout()); failed && g.transport.Tunnel(p.wire) == nil; {
 		s, err := g.dialTunnel(p)
 		if s == nil {
-			// The peer may have been stalled, or may not have known this process.
-			if err != nil && g.pushPull(p.addr()) == nil && !p.rpc.TestUDP(g.ctx, g.udpTimeout()) {
+			// The peer may not have known this process.
+			if err != nil && g.pushPull(p.addr()) == nil && !p.testUDP(g.ctx, g.udpTimeout()) {
 				return err
 			}
 			break
@@ -73,7 +88,7 @@ func (g *gossip) repairLink(p *peer) error {
 // udpTimeout is for a test that is in no hurry. It is generous, because a distant peer is not a failed link.
 func (g *gossip) udpTimeout() time.Duration { return max(time.Second, g.pingTimeout) }
 
-// dialTunnel returns neither a stream nor an error if the peer does not respond.
+// dialTunnel returns neither a stream nor an error if the peer does not respond, or responds over UDP after all.
 func (g *gossip) dialTunnel(p *peer) (s *stream.Stream, err error) {
 	g.mu.Lock()
 	wanted, supported := g.peers[p.proc] == p && p.live(), p.meta.Tunnels
@@ -81,16 +96,20 @@ func (g *gossip) dialTunnel(p *peer) (s *stream.Stream, err error) {
 	if !wanted {
 		return nil, nil
 	}
-	conn, err := g.transport.DialTimeout(p.addr().String(), g.pingTimeout)
-	if err != nil {
-		return nil, nil
+	began := time.Now()
+	conn, failed := g.transport.DialTimeout(p.addr().String(), g.pingTimeout)
+	if failed != nil {
+		return nil, nil //nolint:nilerr // the failure detector reports a peer that does not respond
 	}
 	switch hello, failed := stream.Hail(conn); {
 	case failed != nil, hello.Process != p.proc:
+	// The first test also fails if the peer was stalled or cut off, or is far away. Now that the peer responds, UDP gets
+	// as long as TCP has needed, and time for a few retransmissions.
+	case p.testUDP(g.ctx, time.Since(began)+g.stragglerTimeout()/4):
 	case !supported:
 		err = errNoTunnels
 	default:
-		s, err = g.tunnels.Connect(conn, hello, p.proc)
+		s, err = g.streams.Connect(conn, hello, p.proc)
 	}
 	if s == nil {
 		_ = conn.Close()
@@ -101,6 +120,7 @@ func (g *gossip) dialTunnel(p *peer) (s *stream.Stream, err error) {
 // runTunnel serves a stream that this node has dialed, until UDP works or the peer is gone. It reports whether the
 // stream has ended while it was needed.
 func (g *gossip) runTunnel(p *peer, s *stream.Stream) (redial bool) {
+	g.log.Info("cluster: UDP to a member fails, so its packets use TCP", "member", p.name, "address", p.addr())
 	ctx, cancel := context.WithCancel(g.ctx)
 	defer cancel()
 	t := g.newTunnel(s, p.wire, p.proc, process(g.inc) < p.proc)
@@ -109,26 +129,18 @@ func (g *gossip) runTunnel(p *peer, s *stream.Stream) (redial bool) {
 		defer cancel()
 		_ = s.Receive(func(typ stream.Type, b []byte) error { return g.handleTunnel(t, typ, b) })
 	})
-	needed := false
-	for passed := 0; g.snap.Load().byProc[p.proc] == p; {
+	for passed := healedAfter - 1; g.snap.Load().byProc[p.proc] == p; { // a false alarm needs only one test
 		pause := linkPause
-		if p.rpc.TestUDP(ctx, g.udpTimeout()) {
-			if passed++; !needed {
-				return false // it was a false alarm
-			} else if passed == healedAfter {
-				g.log.Info("cluster: UDP to a member works again", "member", p.name)
-				return false
-			}
-		} else if ctx.Err() == nil {
-			if !needed {
-				g.log.Info("cluster: UDP to a member fails, so its packets use TCP", "member", p.name, "address", p.addr())
-			}
-			needed, passed, pause = true, 0, failedLinkPause
+		if !p.testUDP(ctx, g.udpTimeout()) {
+			passed, pause = 0, failedLinkPause
+		} else if passed++; passed == healedAfter {
+			g.log.Info("cluster: UDP to a member works again", "member", p.name)
+			return false
 		}
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
-			return needed
+			return true
 		}
 	}
 	return false
@@ -166,8 +178,17 @@ func (g *gossip) handleTunnel(t *tunnel, typ stream.Type, b []byte) error {
 	return nil
 }
 
-// closeTunnel returns to UDP, and lets the stream deliver what is in flight.
+// closeTunnel returns to UDP, and lets the stream deliver what is in flight. A proxy may have closed the stream, so
+// only a test shows that the peer needs none any more.
 func (g *gossip) closeTunnel(t *tunnel) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if info := g.processes[t.wire]; info != nil { // it outlives the peer, as does the question of its death
+		info.tunneled.Store(true)
+	}
+	if p := g.peers[t.proc]; p != nil {
+		g.spawn(func() { p.testUDP(g.ctx, g.udpTimeout()) })
+	}
 	g.transport.RemoveTunnel(t.wire, &t.Tunnel)
 	time.AfterFunc(drainTime, t.Close)
 }

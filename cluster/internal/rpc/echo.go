@@ -5,15 +5,9 @@ import (
 	"time"
 )
 
-// echoTimeout is how long an echo request waits for a response by UDP, and then again for one by TCP.
-const echoTimeout = 500 * time.Millisecond
-
-// The first byte of an echo request selects how to respond. The rest is padding.
-const (
-	respondInPacket = iota
-	respondInLargePacket
-	respondInFullPacket // see TestUDP; the previous release responds in a small one
-)
+// respondInFullPacket is the first byte of the echo request of TestUDP, whose other bytes are padding. The previous
+// release responds in a small packet anyway, and sends the values 0 and 1 itself.
+const respondInFullPacket = 2
 
 // TestUDP reports whether a full packet passes each way on [Link.UDP].
 func (p *Peer) TestUDP(ctx context.Context, timeout time.Duration) bool {
@@ -43,31 +37,15 @@ func (p *Peer) sendUDPTest(f frame) {
 	}
 }
 
-// Echo tests the direct link with a request of size bytes, asking for the response first in a packet and then in a
-// large one. A size of MaxMessage fills a packet, and more needs Path.SendLarge. took is 0 unless the first came back.
-func (p *Peer) Echo(ctx context.Context, size int) (arrived bool, took time.Duration) {
-	for _, resp := range []byte{respondInPacket, respondInLargePacket} {
-		step, cancel := context.WithTimeout(ctx, echoTimeout)
-		begin := time.Now()
-		body := make([]byte, size)
-		body[0] = resp
-		_, err := p.roundTrip(step, kindEcho, body)
-		cancel()
-		if err == nil {
-			if resp == respondInPacket {
-				took = max(1, time.Since(begin))
-			}
-			return true, took
-		}
-	}
-	return false, 0
+// Echo tests the direct link with a request of size bytes. A size of MaxMessage fills a packet, and more needs
+// Path.SendLarge. It waits for the response, which is small, until ctx ends.
+func (p *Peer) Echo(ctx context.Context, size int) (responded bool) {
+	_, err := p.roundTrip(ctx, kindEcho, make([]byte, size))
+	return err == nil
 }
 
 // handleEcho returns the response to an echo request.
 func (e *Endpoint) handleEcho(request []byte) []byte {
-	if len(request) > 0 && request[0] == respondInLargePacket {
-		return make([]byte, e.space) // too large for a packet
-	}
 	if isUDPTest(request) {
 		return e.udpTest()
 	}

@@ -1,5 +1,5 @@
 // Package stream is the long-lived TLS connection between a stateless node, which dials it, and a server. It carries
-// the packets that stateful nodes send each other by UDP.
+// the packets that stateful nodes send each other by UDP. Where UDP fails, one stateful node dials another as a tunnel.
 //
 // Like UDP, a stream never blocks the sender of a small packet, and drops what it cannot queue. Packets are also lost
 // when it ends, which proves nothing about the other process, because a proxy may close it at any time. Package rpc

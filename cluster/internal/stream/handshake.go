@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"context"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
@@ -28,7 +29,7 @@ const (
 var (
 	// ErrSecret means that one end does not accept the secret that the other uses, or that their cluster names differ.
 	ErrSecret = errors.New("the secret or the cluster name differs")
-	// ErrFull means that the server has reached Config.MaxConnections.
+	// ErrFull means that a server at either end has reached Config.MaxConnections.
 	ErrFull = errors.New("the server has too many streams; run fewer instances, or raise its limit of open files")
 
 	errNoRoute  = errors.New("the server cannot reach another server on behalf of this node")
@@ -78,11 +79,16 @@ func (e *Endpoint) Connect(conn net.Conn, h Hello, process uint64) (*Stream, err
 	if err := e.request(conn, h, process); err != nil {
 		return nil, err
 	}
-	secure := tls.Client(&outbox{Conn: conn}, e.keys.Load().tls())
+	secure := tls.Client(&outbox{Conn: conn}, e.keys.Load().client.tls())
 	if err := secure.Handshake(); err != nil {
 		return nil, err
 	}
-	return e.newStream(secure), nil
+	if !e.connections.take(1) {
+		return nil, ErrFull
+	}
+	s := e.newStream(secure)
+	context.AfterFunc(s.ctx, func() { e.connections.give(1) })
+	return s, nil
 }
 
 // request sends the caller's choice, and returns the verdict.
@@ -126,7 +132,7 @@ func (e *Endpoint) Serve(conn net.Conn, handle func(*Stream)) error {
 	if g, ok := conn.(Guarded); ok {
 		g.BeginHandshake()
 	}
-	secure := tls.Server(&outbox{Conn: conn}, e.keys.Load().tls())
+	secure := tls.Server(&outbox{Conn: conn}, e.keys.Load().server.tls())
 	if err := secure.Handshake(); err != nil {
 		return err
 	}

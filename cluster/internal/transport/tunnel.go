@@ -52,5 +52,9 @@ func (t *Transport) RemoveTunnel(name string, tunnel *Tunnel) {
 // Inject receives a datagram from a tunnel, and does not retain it. Only an urgent one is handled on the caller's
 // goroutine, so that a slow handler drops packets as with UDP, and does not stall the stream.
 func (t *Transport) Inject(b []byte, from net.Addr) {
+	if !isUrgent(b) && (len(t.queue)+len(t.packets))*len(b) > packetQueueBytes {
+		t.drop()
+		return
+	}
 	t.route(&memberlist.Packet{Buf: bytes.Clone(b), From: from, Timestamp: time.Now()})
 }

@@ -98,6 +98,6 @@ func seedFinding(ctx context.Context, seed string) []Finding {
 		return nil // it does not run yet, or is this node itself
 	}
 	return []Finding{Problemf("join",
-		"Open TCP and UDP to it in firewalls and network policies, or remove it from join if it is gone for good.",
+		"Open TCP to it in firewalls and network policies, or remove it from join if it is gone for good.",
 		"%s in join does not answer: %v.", seed, err)}
 }

@@ -120,7 +120,7 @@ func (w *review) checkMembers() {
 			w.problem("members", []string{name},
 				fmt.Sprintf("%s is a member but has not responded to %s.", name, w.self),
 				fmt.Sprintf("If the node is down, it will be marked as failed in a few seconds. If it runs, "+
-					"read the findings about UDP and TCP, and run jatah doctor --addr with the address of %s.", name))
+					"read the findings about packets and streams, and run jatah doctor --addr with the address of %s.", name))
 		}
 	}
 }
@@ -138,7 +138,7 @@ func (w *review) checkViews() {
 			w.problem("views", both, fmt.Sprintf("%s is not seen as a member by %s, though others see it.",
 				name, display.List(missedBy)),
 				"This is normal for a few seconds after a start or a network fault. If it persists, "+
-					"open TCP and UDP between them, and see their logs.")
+					"open the cluster port between them, and see their logs.")
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 func TestGoldenOfACheckup(t *testing.T) {
 	want := &healthReport{Version: "v0.1.0", Addr: "a:1", Protocol: 13, Members: []string{"n1"},
 		Limits: map[string]string{"api": "digest"}, Settings: map[string]string{"grace": "1s"},
-		Links: []link{{To: "n2", Addr: "b:2", Reach: cluster.LinkStatus{Packet: true, Full: true, Stream: true, RoundTrip: 1},
+		Links: []link{{To: "n2", Addr: "b:2", Reach: cluster.LinkStatus{Packet: true, Full: true, Stream: true},
 			Received: 2, Unresponsive: 3}},
 		Membership: &membershipStatus{Leader: "n1", Epoch: 1, Members: []string{"n1"}, Leased: true, Lapses: 2,
 			Uptime: 3},

@@ -55,6 +55,7 @@ type healthReport struct {
 
 	LateOwners  []string // that it has found late in the last minute
 	Unconnected []string // the servers to which a stateless node has no stream
+	Tunnels     []string `json:",omitempty"` // see cluster.Cluster.Tunnels
 
 	Flooded string // see inspect.MemoryStats
 
@@ -129,7 +130,7 @@ func (ch *Checker) buildReport(ctx context.Context) healthReport {
 	c.Settings = ch.sharedSettings()
 	c.Addr = ch.core.Cluster.Addr().String()
 	c.PacketSize = ch.core.Cluster.PacketSize()
-	c.Links = ch.probeLinks(ctx, v)
+	c.Links, c.Tunnels = ch.probeLinks(ctx, v), s.Tunnels
 	return c
 }
 
