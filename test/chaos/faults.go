@@ -47,7 +47,7 @@ func (b *injector) do(ctx context.Context, s Step) error {
 			err = errors.Join(err, b.pause(ctx, victims[0], s.For))
 		}
 		return err
-	case Isolate, OneWay, Halves, Corner, Loss:
+	case Isolate, OneWay, Halves, Corner, Loss, NoUDP:
 		return b.cut(ctx, s.For, b.drops(s))
 	case Restart:
 		return b.restart(ctx, victims[0])
@@ -177,6 +177,12 @@ func (b *injector) drops(s Step) []netlab.Drop {
 		return netlab.Between(lab[:1], lab[1:], 1)
 	case Loss:
 		return b.c.lab.Everywhere(s.Loss)
+	case NoUDP:
+		all := b.c.lab.Everywhere(1)
+		for i := range all {
+			all[i].OnlyUDP = true
+		}
+		return all
 	default:
 		return netlab.Between(lab, others(lab), 1)
 	}

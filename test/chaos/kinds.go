@@ -25,6 +25,7 @@ const (
 	Halves   Kind = "halves"   // two groups hear nothing of each other
 	Corner   Kind = "corner"   // two nodes hear nothing of each other, and all others do
 	Loss     Kind = "loss"     // a part of all packets is lost
+	NoUDP    Kind = "no-udp"   // all datagrams between the nodes are lost, and TCP passes
 	Restart  Kind = "restart"  // SIGTERM; started again at once
 	Rolling  Kind = "rolling"  // all nodes, one after the other
 	Blackout Kind = "blackout" // all nodes end at once, killed or in good order, and are started again
@@ -68,6 +69,7 @@ func traits() []trait {
 		{kind: Reload}, {kind: Limits}, {kind: Keys},
 		{kind: Stutter, victims: 1, loses: true},
 		{kind: Replace, victims: 1, loses: true}, {kind: Preempt},
+		{kind: NoUDP, loses: true, network: true},
 	}
 }
 

@@ -24,7 +24,7 @@ func TestAReplicaServesWithoutItsCluster(t *testing.T) {
 	program := buildProgram(t, "examples/service")
 	faults := map[string][]netlab.Drop{
 		"the other host is silent": netlab.Between([]int{1}, []int{2}, 1),
-		"UDP is blocked":           {{From: 1, To: 2, Loss: 1, OnlyUDP: true}, {From: 2, To: 1, Loss: 1, OnlyUDP: true}},
+		"one direction is blocked": {{From: 1, To: 2, Loss: 1}},
 	}
 	for name, fault := range faults {
 		t.Run("first start/"+name, func(t *testing.T) {

@@ -139,6 +139,9 @@ func (c *Cluster) run(i int, cfg Config, start starter) (*jatah.Node, error) {
 		}
 		cfg.Transport = transport
 	}
+	if !HasUDP() {
+		cfg.Transport = withoutUDP{cfg.Transport}
+	}
 	cfg.Node = cmp.Or(cfg.Node, fmt.Sprint("n", i))
 	node, err := start(c.tb.Context(), cfg)
 	if err != nil {
