@@ -8,15 +8,17 @@ import (
 )
 
 // Reserve is like Take, but also allows a request whose tokens are due within maxWait, with a Delay: see [Take].
-// A maxWait of 0 or less accepts no delay, even from a queue.
-func (l *Limiter) Reserve(ctx context.Context, key string, cost int64, maxWait time.Duration) (d Decision) {
+// A maxWait of 0 or less accepts no delay, even from a queue. For retries, see Take.Retries.
+func (l *Limiter) Reserve(ctx context.Context, key string, cost int64, maxWait time.Duration,
+	retries bool) (d Decision) {
 	if err := CheckKey(key); err != nil {
 		return l.invalid(err)
 	}
 	if l.takeWithoutDelay(&d, key, cost) {
 		return d
 	}
-	take := Take{Limiter: l, Key: key, Cost: cost, MaxWait: max(maxWait, 1)} // a MaxWait of 0 would accept any delay
+	maxWait = max(maxWait, 1) // a MaxWait of 0 would accept any delay
+	take := Take{Limiter: l, Key: key, Cost: cost, MaxWait: maxWait, Retries: retries}
 	return l.e.BeginAll(ctx, []Take{take}).Finish(ctx).Decisions[0]
 }
 
@@ -32,4 +34,13 @@ func (l *Limiter) takeWithoutDelay(d *Decision, key string, cost int64) bool {
 	}
 	var r request
 	return r.init(l, key, owner.Take, cost) && r.takeAtOnce(d, l.e.Now())
+}
+
+// tolerance returns how long before its tokens are available a take may pass. That is 0, or the MaxWait of a booking,
+// except in a queue, which must have room however long the caller would wait.
+func (r *request) tolerance() time.Duration {
+	if r.def.spec.Queued() {
+		return 0
+	}
+	return owner.As[owner.BookArgs](r.Args).MaxWait
 }

@@ -108,3 +108,43 @@ func TestARefundLetsWaitersPass(t *testing.T) {
 		}
 	})
 }
+
+func TestRefundTakeReturnsOnlyWhatEachLimitWasPaid(t *testing.T) {
+	for name, c := range map[string]struct {
+		dryRun bool
+		cost   int64
+	}{
+		"allowed": {false, 10}, "denied": {false, 50}, "failed": {false, -1},
+		"allowed in dry run": {true, 10}, "allowed only by dry run": {true, 50},
+	} {
+		for _, parent := range []string{"", "total"} {
+			limittest.RunAlone(t, testnode.Config{}, func(n *jatah.Node) {
+				total := n.MustDefine(jatah.Limit{Name: "total", Rate: jatah.PerDay(1000)})
+				l := n.MustDefine(jatah.Limit{Name: "api", Rate: jatah.PerDay(100), DryRun: c.dryRun, Parent: parent})
+				l.Take(t.Context(), "k", 90)
+				d := l.Take(t.Context(), "k", c.cost)
+				limittest.WantOK(t, name, l.RefundTake(t.Context(), "k", max(c.cost, 10), d, time.Now()))
+				expect.Equal(t, name+": spent", limittest.Peek(t, l, "k").Spent, 90)
+				if parent != "" {
+					expect.Equal(t, name+": spent of the parent", limittest.Peek(t, total, "total").Spent, 90)
+				}
+			})
+		}
+	}
+}
+
+func TestRefundTakeAtTheFirstInstantOfAWindow(t *testing.T) {
+	for _, algorithm := range []jatah.Algorithm{jatah.FixedWindow, jatah.SlidingWindow, jatah.AnchoredWindow} {
+		for _, work := range []time.Duration{0, time.Second} {
+			synctest.Test(t, func(t *testing.T) {
+				limit := jatah.Limit{Name: "api", Rate: jatah.PerHour(1000), Algorithm: algorithm}
+				l := testnode.Limit(t, testnode.Start(t, testnode.Config{}), limit)
+				time.Sleep(time.Until(time.Now().Truncate(time.Hour).Add(time.Hour)))
+				d, at := l.Take(t.Context(), "k", 500), time.Now()
+				time.Sleep(work)
+				l.RefundTake(t.Context(), "k", 500, d, at)
+				expect.Equal(t, fmt.Sprint("spent of a ", algorithm, " after ", work), limittest.Peek(t, l, "k").Spent, 0)
+			})
+		}
+	}
+}

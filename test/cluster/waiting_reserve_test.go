@@ -90,3 +90,103 @@ func TestReserveWithoutDelayIsAsLocalAsTake(t *testing.T) {
 		})
 	}
 }
+
+var tenASecond = jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 20}
+
+// keysOf returns n keys of the limit "api" that the first node of a cluster owns.
+func keysOf(c *testnode.Cluster, n int) (keys []string) {
+	for i := 0; len(keys) < n; i++ {
+		if key := fmt.Sprint("user", i); limittest.OwnerOf(c.Node(1), "api", key) == "n1" {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// awayFromTheOwner runs f in virtual time with the limit "api" at the second of three peers, and a key of the first.
+func awayFromTheOwner(t *testing.T, limit jatah.Limit,
+	f func(t *testing.T, c *testnode.Cluster, l *jatah.Limiter, key string)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartFleet(t, 1, 0, 3, []jatah.Limit{limit})
+		f(t, c, limittest.Resolve(c.Node(2), "api"), keysOf(c, 1)[0])
+	})
+}
+
+func TestReserveDeniesAFloodLocallyAndGivesItTheRate(t *testing.T) {
+	t.Parallel()
+	queue := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Algorithm: jatah.LeakyBucket, Queue: 4}
+	for atOnce, limit := range map[int]jatah.Limit{25: tenASecond, 5: queue} {
+		awayFromTheOwner(t, limit, func(t *testing.T, _ *testnode.Cluster, l *jatah.Limiter, key string) {
+			forwarded, passed := 0, 0
+			for began := time.Now(); time.Since(began) < 2*time.Second; time.Sleep(time.Millisecond) {
+				d := l.Reserve(t.Context(), key, 1, 500*time.Millisecond)
+				if d.Source == jatah.SourceOwner {
+					forwarded++
+				}
+				if d.OK {
+					passed++
+				}
+			}
+			expect.InRange(t, "calls that asked the owner", forwarded, 0, 80)
+			expect.InRange(t, "calls that passed", passed, atOnce+18, atOnce+20)
+		})
+	}
+}
+
+func TestACachedDenialDeniesNoCallerWhoWaitsLongEnough(t *testing.T) {
+	t.Parallel()
+	limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(6), Burst: 1}
+	awayFromTheOwner(t, limit, func(t *testing.T, _ *testnode.Cluster, l *jatah.Limiter, key string) {
+		l.Take(t.Context(), key, 1)
+		var d jatah.Decision
+		for range 5 {
+			l.Take(t.Context(), key, 1)
+			d = l.Reserve(t.Context(), key, 1, 9*time.Second)
+		}
+		expect.Has(t, "within 9 s", d, expect.Values{"OK": false, "Source": jatah.SourceLocal})
+		expect.Equal(t, "its wait", d.RetryAfter.Round(time.Second), 10*time.Second)
+		expect.Equal(t, "the delay within 11 s", l.Reserve(t.Context(), key, 1, 11*time.Second).Delay.Round(time.Second),
+			10*time.Second)
+		limittest.WantOK(t, "without a bound", l.Reserve(t.Context(), key, 1, jatah.Never))
+	})
+}
+
+// The delay that has denied the booking is not the time until the queue has room.
+func TestAnImpatientCallerDoesNotLengthenTheWaitOfAQueue(t *testing.T) {
+	t.Parallel()
+	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Algorithm: jatah.LeakyBucket, Queue: 4}
+	awayFromTheOwner(t, limit, func(t *testing.T, _ *testnode.Cluster, l *jatah.Limiter, key string) {
+		l.Take(t.Context(), key, 4)
+		for range 3 {
+			expect.Equal(t, "allowed within 1 s", l.Reserve(t.Context(), key, 1, time.Second).OK, false)
+		}
+		time.Sleep(1100 * time.Millisecond)
+		limittest.WantOK(t, "a take that fits", l.Take(t.Context(), key, 2))
+	})
+}
+
+func TestARefundEndsTheCachedDenialOfReserve(t *testing.T) {
+	t.Parallel()
+	limit := jatah.Limit{Name: "api", Rate: jatah.PerHour(1), Burst: 1}
+	awayFromTheOwner(t, limit, func(t *testing.T, c *testnode.Cluster, l *jatah.Limiter, key string) {
+		for range 5 {
+			l.Reserve(t.Context(), key, 1, time.Second)
+		}
+		time.Sleep(2 * time.Second)
+		limittest.Resolve(c.Node(3), "api").Refund(t.Context(), key, 1)
+		limittest.WantOK(t, "after a refund at another node", l.Reserve(t.Context(), key, 1, time.Second))
+	})
+}
+
+func TestReserveServesAUserWithinTheLimitAtAnIsolatedNode(t *testing.T) {
+	t.Parallel()
+	awayFromTheOwner(t, tenASecond, func(t *testing.T, c *testnode.Cluster, l *jatah.Limiter, key string) {
+		c.Net.Isolate(testnode.Addr(2))
+		defer c.Net.Heal()
+		time.Sleep(5 * time.Second)
+		for i := range 50 {
+			limittest.WantOK(t, fmt.Sprint("request ", i), l.Reserve(t.Context(), key, 1, 500*time.Millisecond))
+			time.Sleep(125 * time.Millisecond)
+		}
+	})
+}

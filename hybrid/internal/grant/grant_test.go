@@ -131,8 +131,8 @@ func TestTheBackoffInAFloodFitsTheRule(t *testing.T) {
 		}
 		k, denied := newHotKey(t), &owner.Reply{Status: owner.Denied, RetryAfter: time.Millisecond}
 		k.Missed(new(owner.NewPolicy("api", quota.Quota{}, rule)), 1, start)
-		first := k.CacheDenial(k.Policy(), 1, denied, OneTick, start, start)
-		second := k.CacheDenial(k.Policy(), 1, denied, OneTick, start, start)
+		first := k.CacheDenial(k.Policy(), 1, 0, denied, OneTick, start, start)
+		second := k.CacheDenial(k.Policy(), 1, 0, denied, OneTick, start, start)
 		if first != denied.RetryAfter || second != c.want {
 			t.Errorf("%+v: the waits are %v and %v", c, first, second)
 		}
@@ -149,7 +149,7 @@ func TestDenialsFillAtMostHalfOfTheCache(t *testing.T) {
 			t.Fatalf("the cache is full after %d denied keys", i)
 		}
 		e.Missed(policy, 1, start)
-		e.CacheDenial(policy, 1, &owner.Reply{Status: owner.Denied, RetryAfter: time.Hour}, Growing, start, start)
+		e.CacheDenial(policy, 1, 0, &owner.Reply{Status: owner.Denied, RetryAfter: time.Hour}, Growing, start, start)
 		if i%10 == 9 {
 			cache.Tick(start, (*Entry).DeltaDone)
 		}
