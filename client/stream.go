@@ -48,8 +48,9 @@ func (c *Client) dialStream(at int) *batchStream {
 	})
 	req, _ := http.NewRequestWithContext(ctx, http.MethodGet, c.addrs[at]+web.StreamPath, nil) // New has checked it
 	c.setHeaders(req, c.token.header())
-	req.Header.Set("Connection", "Upgrade")
+	req.Header.Set("Connection", "Upgrade, TE")
 	req.Header.Set("Upgrade", web.StreamProtocol)
+	req.Header.Set("TE", "deflate;q=0") // asks for nothing; the node sees a proxy if this header is gone
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return nil

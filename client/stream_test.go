@@ -212,7 +212,9 @@ func TestBatchesGoByPOSTWhereNoStreamCan(t *testing.T) {
 		return client.Config{Addrs: []string{front.URL}}
 	}
 	own := client.Config{Addrs: []string{p.addr}, HTTP: &http.Client{Transport: &http.Transport{}}}
-	for _, cfg := range []client.Config{own, through(func(r *http.Request) { r.Header.Del("Upgrade") })} {
+	unnamed := func(r *http.Request) { r.Header["X-Forwarded-For"] = nil } // the proxy then adds no such header
+	dropsUpgrade := func(r *http.Request) { unnamed(r); r.Header.Del("Upgrade") }
+	for _, cfg := range []client.Config{own, through(dropsUpgrade), through(func(*http.Request) {})} {
 		c, before := clientAt(t, cfg), p.posts.Load()
 		for range 50 {
 			expect.Equal(t, "error", take1(t.Context(), c).Err, nil)
@@ -223,7 +225,7 @@ func TestBatchesGoByPOSTWhereNoStreamCan(t *testing.T) {
 		}
 	}
 	expect.InRange(t, "attempts to upgrade", p.upgrades.Load(), 0, 2)
-	awaitStream(t, clientAt(t, through(func(*http.Request) {})), p)
+	awaitStream(t, clientAt(t, through(unnamed)), p)
 }
 
 // routed is a client of three servers, whose takes of the limit "login" go to their owners.

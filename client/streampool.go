@@ -10,7 +10,7 @@ import (
 )
 
 // maxOpens bounds the streams that are opened to one address in one streamLifetime, whatever ends them. A failure to
-// open one uses up the rest, because a proxy that drops the upgrade, or an older node, will do so again.
+// open one uses up the rest, because a proxy that drops the upgrade will do so again.
 const maxOpens = 4 * maxInFlight
 
 // A streamPool has the streams to one address. They are only a shortcut: a batch that finds none goes by POST, so all

@@ -9,9 +9,10 @@ import (
 )
 
 // fitPreflight returns the limiter for a take that pays for a CORS preflight, and lowers its cost to what can pass.
-// A preflight has no user, and so no plan. If it could never be paid for, one that failed would lock out its address
-// for good.
+// A preflight cannot say whose it is, so it gets the largest plan. If it could never be paid for, one that failed would
+// lock out its address for good.
 func (t *take) fitPreflight(l *node.Limiter) *node.Limiter {
+	l = node.LargestPlan(l)
 	if l.Capacity() == 0 {
 		daily, _ := l.With(spec.Quota{Rate: jatah.PerDay(1)}) // nil if the quota does not fit the limit
 		l = cmp.Or(daily, l)

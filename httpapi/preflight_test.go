@@ -16,6 +16,7 @@ func TestAPreflightChargesNoParentAndCanAlwaysBePaid(t *testing.T) {
 			jatah.Limit{Name: "site", Rate: jatah.PerDay(1)},
 			jatah.Limit{Name: "api", Rate: jatah.PerDay(2), Parent: "site"},
 			jatah.Limit{Name: "customers", Rate: jatah.PerDay(0)},
+			jatah.Limit{Name: "plans", Rate: jatah.PerDay(1), Plans: map[string]jatah.Quota{"pro": {Rate: jatah.PerDay(9)}}},
 		), Config{})
 		const preflight = `{"limit":"api","key":"p","preflight":true}`
 		for _, c := range [][3]string{
@@ -24,6 +25,7 @@ func TestAPreflightChargesNoParentAndCanAlwaysBePaid(t *testing.T) {
 			{"batch", preflight, `"allowed":false`},
 			{"batch", `{"limit":"api","key":"ada"}`, `"allowed":true`},
 			{"batch", `{"limit":"api","key":"q","cost":9,"preflight":true}`, `"cost":2,"remaining":0`},
+			{"batch", `{"limit":"plans","key":"p","preflight":true}`, `"plan":"pro","cost":1,"remaining":8`},
 			{"batch", `{"limit":"customers","key":"p","preflight":true}`, `"allowed":true`},
 			{"batch", `{"limit":"customers","key":"p","preflight":true}`, `"retry_after_ms":86400000`},
 			{"batch", `{"limit":"customers","key":"q","preflight":true},{"limit":"customers","key":"r"}`, `"allowed":false`},

@@ -35,8 +35,8 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) *problem {
 		return nil
 	}
 	return &problem{slug: "no-stream", status: http.StatusBadRequest,
-		detail: "This connection cannot become a stream, which needs HTTP/1.1 and the header Upgrade: " +
-			web.StreamProtocol + ". Use POST /v1/batch instead."}
+		detail: "This connection cannot become a stream, which needs HTTP/1.1 without a proxy, and the headers " +
+			"Connection: Upgrade and Upgrade: " + web.StreamProtocol + ". Use POST /v1/batch instead."}
 }
 
 // serveFrames returns when the stream must end. It admits each frame anew, because the token or its limits may have

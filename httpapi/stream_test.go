@@ -170,10 +170,33 @@ func TestWhoGetsNoStream(t *testing.T) {
 			strings.Replace(upgrade, web.StreamProtocol, "websocket", 1) + "\r\n",
 			strings.Replace(upgrade, "HTTP/1.1", "HTTP/1.0", 1) + "\r\n",
 			upgrade + "Content-Length: 2\r\n\r\n{}",
+			strings.Replace(upgrade, "Connection: Upgrade", "Connection: keep-alive", 1) + "\r\n",
+			upgrade + "X-Forwarded-For: 127.0.0.1\r\n\r\n",
+			upgrade + "Forwarded: for=127.0.0.1\r\n\r\n",
+			upgrade + "Via: 1.1 Caddy\r\n\r\n",
+			upgrade + "Connection: TE\r\n\r\n",
 		} {
 			if got := exchangeOn(ln.DialFrom("192.0.2.1:9"), request); !strings.HasPrefix(got, "400 ") {
 				t.Errorf("%q: got %q", request, got)
 			}
+		}
+	})
+}
+
+func TestWhoGetsAStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ln, _ := servePort(t, newAPI(t, Config{}, perMinute("api", 10, 10)).h, 0)
+		for _, headers := range []string{
+			"Connection: keep-alive, UPGRADE\r\nUpgrade: Jatah-Batch\r\n",
+			"Connection: keep-alive\r\nConnection: upgrade\r\nUpgrade: h2c\r\nUpgrade: other/2 ,jatah-batch\r\n",
+			"Connection: Upgrade, TE\r\nUpgrade: jatah-batch\r\nTE: deflate;q=0\r\n",
+			"Connection: upgrade\r\nUpgrade: jatah-batch\r\nX-Forwarded-Proto: http\r\nL5d-Client-Id: app\r\n", // a mesh
+		} {
+			conn := ln.DialFrom("192.0.2.1:9")
+			io.WriteString(conn, "GET /v1/stream HTTP/1.1\r\nHost: 127.0.0.1\r\n"+headers+"\r\n")
+			status, _ := bufio.NewReader(conn).ReadString('\n')
+			expect.Equal(t, headers, status, "HTTP/1.1 101 Switching Protocols\r\n")
+			conn.Close()
 		}
 	})
 }

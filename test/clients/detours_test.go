@@ -5,7 +5,6 @@ package clients
 import (
 	"flag"
 	"fmt"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -15,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/test/kit/proctest"
 )
 
-var detours = flag.Bool("detours", false, "run TestDetours, which also needs nginx and HAProxy")
+var detours = flag.Bool("detours", false, "run TestDetours, which also needs nginx, HAProxy and Caddy")
 
 // A relay is a proxy with one port for each node.
 type relay struct {
@@ -40,7 +39,7 @@ var relays = map[string]relay{
 	"nginx passes the upgrade": {
 		program: "nginx", args: nginxArgs, tail: "}",
 		head: nginxHead + `proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade;
-proxy_set_header Connection $http_connection;
+proxy_set_header Connection upgrade;
 `,
 		node: "server { listen %s; location / { proxy_pass http://%s; } }\n",
 	},
@@ -53,6 +52,11 @@ proxy_set_header Connection $http_connection;
 
 // start returns the address of the proxy for each node.
 func (r relay) start(t *testing.T, nodes []string) []string {
+	ports, _ := r.run(t, nodes)
+	return ports
+}
+
+func (r relay) run(t *testing.T, nodes []string) ([]string, *proc.Process) {
 	program, err := exec.LookPath(r.program)
 	check(t, err)
 	dir, ports, config := t.TempDir(), proctest.Addresses(t, len(nodes)), r.head
@@ -64,8 +68,7 @@ func (r relay) start(t *testing.T, nodes []string) []string {
 	for _, arg := range r.args {
 		spec.Args = append(spec.Args, here.Replace(arg))
 	}
-	proctest.Start(t, spec)
-	return ports
+	return ports, proctest.Start(t, spec)
 }
 
 // TestDetours runs the scenarios where a stream passes a proxy, or where there is none to be had.
@@ -79,12 +82,9 @@ func TestDetours(t *testing.T) {
 	for name, r := range relays {
 		t.Run(name, func(t *testing.T) { playAll(t, program, withoutFaults, r.start) })
 	}
+	t.Run("reloads", func(t *testing.T) { playAll(t, program, reloads, nil) })
 	t.Run("the last release", func(t *testing.T) {
 		released := slices.DeleteFunc(slices.Clone(scenarios), func(s scenario) bool { return s.unreleased })
-		// That release reads the state directory none as a name.
-		script := fmt.Sprintf("#!/bin/sh\nexec %q \"$@\" --state-dir=\n", proctest.BuildLastRelease(t, "../.."))
-		stateless := proctest.WriteFile(t, t.TempDir(), "jatah", script)
-		check(t, os.Chmod(stateless, 0o700))
-		playAll(t, stateless, released, nil)
+		playAll(t, proctest.BuildLastRelease(t, "../.."), released, nil)
 	})
 }

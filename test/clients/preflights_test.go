@@ -5,6 +5,9 @@ package clients
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -85,7 +88,7 @@ func preflights(s *scene) {
 // or at once. They take nothing from the address's other requests, and an office sends any number of real ones.
 func forgedPreflights(s *scene) {
 	s.eachFramework(func(framework, _ string) {
-		url := s.app(framework, layer{Limit: "web", ByAddress: true})
+		url := s.app(framework, layer{Limit: "planless", ByAddress: true})
 		patient, hasty, office := newAddress(), newAddress(), newAddress()
 		for i, want := range []int{200, 200, 429, 429} {
 			if got := s.preflight(url, "/", "X-Forwarded-For", patient); got.status != want {
@@ -99,7 +102,7 @@ func forgedPreflights(s *scene) {
 		if n := s.preflightsAtOnce(35, url, "/cors", office); n != 35 {
 			s.Errorf("%s: %d of the 35 preflights of an office passed", framework, n)
 		}
-		if spent := s.state("web", "preflight", office).Spent; spent != 0 {
+		if spent := s.state("planless", "preflight", office).Spent; spent != 0 {
 			s.Errorf("%s: real preflights have spent %d tokens", framework, spent)
 		}
 	})
@@ -127,4 +130,29 @@ func paidPreflight(s *scene) {
 	if !marked.Load() {
 		s.Error("no take was marked as a preflight, so each has charged the parents")
 	}
+}
+
+// The default quota is 2, and the customer's plan has 20. A router's answer with Allow is free, whatever its size. An
+// answer that shows no sign of CORS, as when a proxy adds the headers, counts under that plan, also in an outage.
+func customersPreflights(s *scene) {
+	s.eachFramework(func(framework, _ string) {
+		node := httptest.NewServer(httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.cluster.http[0]}))
+		defer node.Close()
+		s.connect(op{Addrs: []string{node.URL}})
+		app := s.app(framework, layer{Limit: "paid", Functions: map[string]any{"plan": "pro"}})
+		passes := func(path string) (n int) {
+			address := newAddress()
+			for n < 30 && s.preflight(app, path, "X-Forwarded-For", address).status == 200 {
+				n++
+			}
+			return n
+		}
+		if routed, unmarked := passes("/routed"), passes("/"); routed != 30 || unmarked != 20 {
+			s.Errorf("%s: %d preflights with Allow passed and %d without, want 30 and 20", framework, routed, unmarked)
+		}
+		node.Close()
+		if n := passes("/"); n != 20 {
+			s.Errorf("%s: %d preflights passed in an outage, want 20", framework, n)
+		}
+	})
 }

@@ -53,8 +53,8 @@ var scenarios = []scenario{
 	{name: "CommonJS", run: commonJS, only: []string{"node"}},
 
 	// streams_test.go
-	{name: "streams", run: streams, unreleased: true},
-	{name: "dropped upgrade", run: droppedUpgrade, unreleased: true},
+	{name: "streams", run: streams},
+	{name: "dropped upgrade", run: droppedUpgrade},
 
 	// fields_test.go
 	{name: "every field", run: everyField},
@@ -83,11 +83,12 @@ var scenarios = []scenario{
 
 	// preflights_test.go
 	{name: "preflights", run: preflights},
-	{name: "forged preflights", run: forgedPreflights, unreleased: true},
-	{name: "paid preflight", run: paidPreflight, unreleased: true},
+	{name: "forged preflights", run: forgedPreflights},
+	{name: "paid preflight", run: paidPreflight},
+	{name: "a customer's preflights", run: customersPreflights, unreleased: true},
 
 	// settings_test.go
-	{name: "hidden visitors", run: hiddenVisitors, unreleased: true},
+	{name: "hidden visitors", run: hiddenVisitors},
 	{name: "address option", run: addressOption, only: []string{"go", "python-sync", "python-async"}},
 	{name: "credentials", run: credentials},
 
@@ -129,6 +130,8 @@ var scenarios = []scenario{
 const limits = `limits:
 - {name: api, rate: 100/day, mode: strict, plans: {pro: {rate: 200/day}, suspended: {rate: 0/day}}}
 - {name: web, rate: 2/day, mode: strict, plans: {pro: {rate: 4/day}}}
+- {name: planless, rate: 2/day, mode: strict}
+- {name: paid, rate: 2/day, mode: strict, plans: {pro: {rate: 20/day}}}
 - {name: burst, rate: 1/day, burst: 300, mode: strict}
 - {name: large, rate: 1/day, burst: 10000, mode: strict}
 - {name: priced, rate: 100/day, mode: strict, costs: {"/export": 20, "/free/*": 0, "/health": 0}}

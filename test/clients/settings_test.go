@@ -22,7 +22,7 @@ func hiddenVisitors(s *scene) {
 		}
 		s.wantReport("a proxy that is not trusted")
 
-		url := s.app(framework, layer{Limit: "web", ByAddress: true})
+		url := s.app(framework, layer{Limit: "planless", ByAddress: true})
 		var got, forged response
 		for range 3 {
 			got, forged = s.get(url, "", "X-Real-Ip", newAddress()), s.preflight(url, "/", "X-Real-Ip", newAddress())
@@ -52,28 +52,25 @@ func addressOption(s *scene) {
 	}
 }
 
-// A key that the request has as a credential reaches no node, unless it is hashed or declared plain.
+// A key that is the request's Authorization or X-Api-Key reaches no node, unless it is hashed or declared plain. Any
+// other field may repeat the account's ID.
 func credentials(s *scene) {
 	s.eachFramework(func(framework, _ string) {
 		secret := fmt.Sprint("secret-", visitors.Add(1))
 		url := s.app(framework, layer{Limit: "api"})
-		for _, header := range [][]string{
-			{"X-Api-Key", secret}, {"Authorization", "Bearer " + secret}, {"Cookie", "theme=dark; connect.sid=" + secret},
-			{"Cookie", `PHPSESSID="` + secret + `"`},
-		} {
+		for _, header := range [][]string{{"X-Api-Key", secret}, {"Authorization", "Bearer " + secret}} {
 			s.wantStatuses(url, secret, []int{500}, header...)
-			s.wantReport("(?is)seems to be a credential.*hashed.*plain_?key")
-		}
-		query := "/?page=2&api_key=" + strings.ReplaceAll(secret, "-", "%2D")
-		if got := send(s.Context(), http.MethodGet, url, query, "X-Key", secret); got.status != 500 {
-			s.Errorf("%s: a key from the query got %v, want 500", framework, got)
+			s.wantReport("(?is)is a credential.*hashed.*plain_?key")
 		}
 		if report := s.do(op{Op: "errors"}).Detail; strings.Contains(report, secret) {
 			s.Errorf("%s: the report reveals the credential: %s", framework, report)
 		}
 		s.wantSpent("api", secret, 0)
 
-		s.wantStatuses(url, secret, []int{200}, "Cookie", "user="+secret, "X-Business-Id", secret)
+		if got := send(s.Context(), http.MethodGet, url, "/?pageToken="+secret, "X-Key", secret, "X-Token-Subject", secret,
+			"Cookie", "session_user="+secret, "Authorization", "Bearer of-"+secret); got.status != 200 {
+			s.Errorf("%s: a request that repeats the account's ID got %v", framework, got)
+		}
 		s.wantStatuses(s.app(framework, layer{Limit: "api", PlainKey: true}), secret, []int{200}, "X-Api-Key", secret)
 		s.wantSpent("api", secret, 2)
 		hashing := s.app(framework, layer{Limit: "api", Hashed: true})

@@ -17,7 +17,8 @@ const { urlToHttpOptions } = process.getBuiltinModule("node:url");
 
 // Nodes close idle connections after 2 minutes, and proxies usually after 1. A request that crosses the close is lost.
 const IDLE_MS = 30_000;
-const UPGRADE = { Connection: "Upgrade", Upgrade: "jatah-batch" };
+// TE asks for nothing. The node sees a proxy if that header is gone.
+const UPGRADE = { Connection: "Upgrade, TE", Upgrade: "jatah-batch", TE: "deflate;q=0" };
 
 /** Uses node:http, which costs a fraction of the CPU time of fetch. */
 export const nodeNetwork: Network = {

@@ -25,9 +25,9 @@ class ASGIMiddleware:
     is the `address_key` of the client, or of what the function `address` returns. Forged CORS preflights count by that
     address too. Without a cost, the node prices the path by the limit's `costs`. A skipped request needs no node.
 
-    Keys are visible to monitoring, so use an account's ID. A key that the request has as a credential is an error,
-    unless it is `hashed` or `plain_key` is set. Above 1024 bytes, a key of one part is hashed, and a key of several
-    parts is invalid.
+    Keys are visible to monitoring, so use an account's ID. A key that is the request's Authorization or X-Api-Key is an
+    error, unless it is `hashed` or `plain_key` is set. Above 1024 bytes, a key of one part is hashed, and a key of
+    several parts is invalid.
 
     `fallback` applies to a request that no node decides. With "local", each process enforces the limit that it last
     learned from the nodes. If it has learned none and no node answers, each key gets 100 requests and then 10 a second.
@@ -104,7 +104,6 @@ def read(scope: Message) -> Request:
     return Request(
         scope, scope.get("method", "GET"), path_of(scope), scope.get("query_string", b"").decode("latin-1"),
         client[0] if client else None, lambda name: headers.get(name.encode(), b"").decode("latin-1"),
-        lambda: decoded(scope),
         # uvicorn finds no client on a connection that was reset. On a unix socket, the server has no IP address either.
         lost_address=bool(not client and server and address_key(server[0]) != UNKNOWN),
     )

@@ -1,18 +1,14 @@
 """Keeps credentials out of keys, which appear in the dashboard, the HTTP API, logs and state files."""
 
 import hashlib
-import re
-from collections.abc import Callable, Iterable
-from urllib.parse import parse_qsl, unquote_plus
+from collections.abc import Callable
 
 from ._types import InvalidError
 
 MIN_LENGTH = 8  # a shorter value is an ID, and may equal another by chance
-# The names of the embedded middleware, and those of the usual session cookies.
-NAME = re.compile(
-    r"accesskey|apikey|authorization|cookie|password|secret|session|subscriptionkey|token|sessid$|^(connect)?sid$"
-)
-PUNCTUATION = re.compile(r"[-_.]")
+# These always hold a credential. A field whose name only suggests one, such as X-Token-Subject or pageToken, may repeat
+# the account's ID, and that must not fail the request.
+HEADERS = ("authorization", "x-api-key")
 
 
 def hashed(credential: str | None) -> str | None:
@@ -23,21 +19,14 @@ def hashed(credential: str | None) -> str | None:
     return hashlib.sha256(credential.encode()).hexdigest() if credential else None
 
 
-def check(key: str | list[str], headers: Callable[[], Iterable[tuple[str, str]]], query: str) -> None:
+def check(key: str | list[str], header: Callable[[str], str]) -> None:
     """Reject a key with a part that the request has as a credential. Hashing it silently would make blocks miss."""
-    for part in [key] if isinstance(key, str) else key:
-        if len(part) < MIN_LENGTH:
-            continue
-        fields = parse_qsl(query) if part in unquote_plus(query) else []
-        for name, value in headers():
-            if part in value:
-                fields += [(name, value), (name, value.rpartition(" ")[2])]  # as in "Bearer TOKEN"
-                if name == "cookie":
-                    fields += [cookie.strip().partition("=")[::2] for cookie in value.split(";")]
-        for name, value in fields:
-            if part in (value, value.strip('"')) and NAME.search(PUNCTUATION.sub("", name.lower())):
-                raise InvalidError(
-                    f"the key is the request's {name[:80]!r}, which seems to be a credential, and keys appear in the "
-                    "dashboard, the HTTP API, logs and state files: return jatah.hashed(key), or pass plain_key=True "
-                    "if operators may see it"
-                )
+    parts = [key] if isinstance(key, str) else key
+    for name in HEADERS:
+        line = header(name)
+        token = line.rpartition(" ")[2]  # as in "Bearer TOKEN"
+        if any(len(part) >= MIN_LENGTH and part in (line, token) for part in parts):
+            raise InvalidError(
+                f"the key is the request's {name}, which is a credential, and keys appear in the dashboard, the HTTP "
+                "API, logs and state files: return jatah.hashed(key), or pass plain_key=True if operators may see it"
+            )

@@ -63,6 +63,7 @@ class LocalFallback:
         self._costs: Table[tuple[float, int]] = Table(itemgetter(0))  # by path, unless it costs 1
         self._denials: Table[Denial] = Table(Denial.rank)  # by key
         self._debts: Table[float] = Table(float)  # by key, when a cost of 0 passes again
+        self._preflight: Rule | None = None  # the quota of preflights, which the node chooses
         self._usage = Usage()
         self._recent: list[tuple[object, Rule | None]] = []
 
@@ -72,6 +73,10 @@ class LocalFallback:
         if rule is None:
             return
         self._always = rule.always
+        if "preflight" in take:  # its quota and its cost are not those of other requests
+            if not rule.override:
+                self._preflight = rule
+            return
         if not d.allowed and d.source == "deny":  # the node could not decide either
             return
 
@@ -107,6 +112,8 @@ class LocalFallback:
             return LocalDecision(0.0, cost)
         if cost == 0 and (wait := self._debts.get(key, 0.0) - monotonic()) > 0:  # the buckets deny any other cost
             return LocalDecision(wait, cost)
+        if "preflight" in take and self._preflight and self._preflight.buckets:
+            return LocalDecision(self._usage.take(key, self._preflight.buckets, cost), cost)
         if learned := self._overrides.get(key) or self._plans.get(plan_name(take)):
             _, rule = learned
             return LocalDecision(self._usage.take(key, rule.buckets, cost, denial.empty, denial.full_at), cost)

@@ -3,7 +3,7 @@
 import hashlib
 import logging
 import math
-from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Generator, Mapping
 from functools import partial
 from time import monotonic
 from typing import Any, Literal, NamedTuple, TypeVar, Union
@@ -48,7 +48,6 @@ class Request(NamedTuple):
     query: str
     address: str | None
     header: Callable[[str], str]  # by lower-case name; "" if it is absent
-    headers: Callable[[], Iterable[tuple[str, str]]]  # all of them, with their names in lower case
     lost_address: bool = False  # the visitor hung up before the server read its address
 
     def is_preflight(self) -> bool:
@@ -172,8 +171,6 @@ class Limiter:
             return (yield from self._fall_back(error, take, request))
         except Error as error:
             yield from self._report(error)
-            if "preflight" in take:  # the request that follows shows a wrong setting, and an older node rejects these
-                return Verdict({})
             return responses.bad_key() if blames_key(error) else responses.misconfigured()
         if d.allowed:
             return Verdict(d.headers, delay=d.delay)
@@ -197,7 +194,7 @@ class Limiter:
         except InvalidError as error:
             raise BadKey(str(error), "key") if error.field == "key" else error from None
         if not address and not self._options["plain_key"]:
-            credentials.check(key, request.headers, request.query)
+            credentials.check(key, request.header)
         plan = yield from self._option("plan", request)
         quota = yield from self._option("quota", request)
         cost = yield from self._option("cost", request)
@@ -219,7 +216,7 @@ class Limiter:
             # A customer whose plan is not defined yet gets the limit's own quota, as in the embedded middleware.
             yield from self._report(error)
             d = yield self._take(wire.dump({name: value for name, value in take.items() if name != "plan"}))
-        if self._local and "preflight" not in take:  # the node may have adjusted its quota and cost
+        if self._local:
             self._local.learn(take, d)
         if not d.allowed and d.source != "deny":
             self._denials.add(encoded, d)

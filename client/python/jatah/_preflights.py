@@ -6,7 +6,7 @@ will pay. A preflight that gets no turn pays in advance.
 """
 
 import threading
-from collections.abc import Iterable
+from collections.abc import Sequence
 from dataclasses import dataclass
 from time import monotonic
 
@@ -18,18 +18,20 @@ TRIES, PAUSE = 400, 0.005  # a preflight waits for its turn for 2 seconds
 MAX_BODY = 16  # bytes of an answer to a preflight; some CORS handlers write "OK"
 
 
-def is_free(status: int, headers: Iterable[tuple[str, str]], size: int) -> bool:
+def is_free(status: int, headers: Sequence[tuple[str, str]], size: int) -> bool:
     """Report whether a CORS handler has answered, or the application behind a proxy is down.
 
     Access-Control-Allow-Origin is no sign, because many applications add it to all responses. A CORS handler that
-    refuses the origin sends only Vary.
+    refuses the origin sends only Vary. A router that answers OPTIONS itself sends Allow, and often the methods as the
+    body too.
     """
+    by_router = any(name.lower() == "allow" for name, _ in headers)
     answers = any(
         name.lower() in ("access-control-allow-methods", "access-control-allow-headers")
         or (name.lower() == "vary" and "access-control-request-" in value.lower())
         for name, value in headers
     )
-    return (answers and status < 300 and size <= MAX_BODY) or 502 <= status <= 504
+    return (status < 300 and (by_router or (answers and size <= MAX_BODY))) or 502 <= status <= 504
 
 
 @dataclass

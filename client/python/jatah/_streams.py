@@ -15,7 +15,8 @@ from ._cluster import Response
 
 PATH = "/v1/stream"
 OFFER = "jatah-stream"  # a header of the response to a batch
-UPGRADE = {"Connection": "Upgrade", "Upgrade": "jatah-batch"}
+# TE asks for nothing. The node sees a proxy if that header is gone.
+UPGRADE = {"Connection": "Upgrade, TE", "Upgrade": "jatah-batch", "TE": "deflate;q=0"}
 HEAD = 4  # bytes of a frame's length
 # Seconds of use, so that balancers can move a stream. Some of them cut an upgraded connection after 30.
 LIFETIME = 20.0

@@ -99,7 +99,6 @@ def read(environ: Environ) -> Request:
     return Request(
         environ, environ["REQUEST_METHOD"], path, environ.get("QUERY_STRING", ""),
         environ.get("REMOTE_ADDR"), header,
-        lambda: [(name[5:].lower(), str(value)) for name, value in environ.items() if name.startswith("HTTP_")],
     )
 
 

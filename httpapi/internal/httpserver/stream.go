@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/web"
@@ -29,15 +30,38 @@ type Stream struct {
 
 // OffersStreams reports whether [Upgrade] can work on the connection of r. It needs [Serve], because
 // http.Server.Shutdown knows nothing of upgraded connections, and would leave their callers in doubt.
+//
+// So would a proxy. At a reload it lets requests finish, but it cuts upgraded connections with their batches in flight:
+// Caddy at once, and HAProxy after hard-stop-after.
 func OffersStreams(r *http.Request) bool {
 	c, served := r.Context().Value(trackedConnKey{}).(*trackedConn)
-	return served && r.ProtoMajor == 1 && r.ProtoMinor == 1 && c.stopper.stopping.Err() == nil
+	return served && r.ProtoMajor == 1 && r.ProtoMinor == 1 && c.stopper.stopping.Err() == nil && !isProxied(r.Header)
+}
+
+// isProxied reports whether a request has passed an HTTP proxy. X-Forwarded-Proto is no sign, because the sidecars of a
+// mesh add it, and they keep their connections. HAProxy adds no header by default. But it removes TE, which holds for
+// one hop only, so our clients send that header, and the option that names it in Connection.
+func isProxied(head http.Header) bool {
+	lostTE := head["Te"] == nil && hasToken(head["Connection"], "TE")
+	return lostTE || head["X-Forwarded-For"] != nil || head["Forwarded"] != nil || head["Via"] != nil
+}
+
+// hasToken reports whether the lines of a header list a token, in any letter case.
+func hasToken(lines []string, token string) bool {
+	for listed := range strings.SplitSeq(strings.Join(lines, ","), ",") {
+		if strings.EqualFold(strings.TrimSpace(listed), token) {
+			return true
+		}
+	}
+	return false
 }
 
 // Upgrade turns the connection of r into a stream, calls serve, and ends the stream. If that is not possible, it
 // returns false and has written nothing.
 func Upgrade(w http.ResponseWriter, r *http.Request, serve func(*Stream)) bool {
-	if r.Header.Get("Upgrade") != web.StreamProtocol || r.ContentLength != 0 || !OffersStreams(r) {
+	// RFC 9110, section 7.8: Upgrade lists protocols, and is meant for this hop only if Connection names it.
+	asks := hasToken(r.Header["Upgrade"], web.StreamProtocol) && hasToken(r.Header["Connection"], "Upgrade")
+	if !asks || r.ContentLength != 0 || !OffersStreams(r) {
 		return false
 	}
 	stop := r.Context().Value(trackedConnKey{}).(*trackedConn).stopper

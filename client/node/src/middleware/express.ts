@@ -58,7 +58,6 @@ function visitOf(request: ExpressRequest): Visit {
     path: slashAdded ? baseUrl : baseUrl + path, // not originalUrl, because a middleware may have rewritten the URL
     query: originalUrl.slice(received.length),
     header: (name) => request.get(name),
-    headers: () => Object.entries(request.headers ?? {}),
     lostAddress: () => lostAddress(request),
   };
 }

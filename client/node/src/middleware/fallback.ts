@@ -49,6 +49,8 @@ export class LocalFallback {
   readonly #denialsByKey = new Table<Denial>(blocksThenEmptiest);
   /** When a cost of 0 passes again, on the clock of monotonic(). */
   readonly #debtsByKey = new Table<number>((repaidAt) => repaidAt);
+  /** The quota of preflights, which the node chooses. */
+  #preflightRule: Rule | undefined;
   readonly #usage = new Buckets();
 
   /** Learns from a node's decision. If the plan is unknown, the reply is that for the default quota. */
@@ -59,6 +61,10 @@ export class LocalFallback {
     const rule = isRule(local.buckets) ? local.buckets : undefined;
     if (!always && !rule) return;
     this.#always = always;
+    if (take.preflight) {
+      if (!local.override) this.#preflightRule = rule;
+      return; // its quota and its cost are not those of other requests
+    }
     if (!allowed && reply.source === "deny") return; // the node knew nothing about the key
 
     const key = joined(take.key);
@@ -107,6 +113,7 @@ export class LocalFallback {
     const debtMs = (this.#debtsByKey.get(key) ?? 0) - monotonic();
     if (cost === 0 && debtMs > 0) return { waitMs: Math.ceil(debtMs), cost }; // the buckets deny any other cost
 
+    if (take.preflight && this.#preflightRule) return { waitMs: this.#usage.take(key, this.#preflightRule, cost), cost };
     const rule = this.#overridesByKey.get(key) ?? this.#rulesByPlan.get(planName(take));
     if (rule) return { waitMs: this.#usage.take(key, rule.value, cost, empty, fullAt), cost };
     return outage ? { waitMs: this.#usage.take(key, GUESS, 1, empty, fullAt), cost: 1, guessed: true } : undefined;

@@ -28,8 +28,7 @@ export function limitFetch<Req extends Request, Args extends unknown[], Result e
     const { pathname: path, search: query } = new URL(request.url);
     const header = (name: string) => request.headers.get(name);
     const lostAddress = () => request.signal.aborted && !address(request);
-    const headers = () => request.headers;
-    const verdict = await gate.decide(request, { method: request.method, path, query, header, headers, lostAddress });
+    const verdict = await gate.decide(request, { method: request.method, path, query, header, lostAddress });
     if (verdict.settle) return withoutBody(() => handler(request, ...args), verdict.settle, others.key != null);
     let response: Response;
     if (verdict.denial) {

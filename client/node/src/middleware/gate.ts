@@ -32,7 +32,7 @@ export interface MiddlewareOptions<Req> {
    * of several parts gets a 400.
    */
   key?: PerRequest<Req, Key>;
-  /** Allows a key that the request has as a credential. Otherwise that gets a 500, unless the key is `hashed`. */
+  /** Allows a key that is the request's Authorization or X-Api-Key. Otherwise that gets a 500, unless `hashed`. */
   plainKey?: boolean;
   /** An unknown plan is reported, and gets the limit's default quota. */
   plan?: PerRequest<Req, string>;
@@ -166,8 +166,7 @@ export class Gate<Req> {
     const json = JSON.stringify(take);
     const remembered = this.#denials.get(json);
     if (remembered) return remembered;
-    const fallback = take.preflight ? undefined : this.#fallback; // the node may adjust a preflight's quota and cost
-    const learn = (reply: Reply) => fallback?.learn(requested, reply, take !== requested);
+    const learn = (reply: Reply) => this.#fallback?.learn(requested, reply, take !== requested);
     const reply = await this.#client.takeJSON(json, learn);
     learn(reply);
     if (!reply.allowed && reply.source !== "deny") this.#denials.add(json, reply);
@@ -190,7 +189,6 @@ export class Gate<Req> {
   #undecided(error: unknown, take: TakeBody | undefined, request: Req, accept: string): Verdict {
     if (!(error instanceof UnavailableError) || !take) {
       this.#report(error, request);
-      if (take?.preflight) return {}; // the request that follows shows a wrong setting, and an older node rejects these
       return isBadKey(error) ? badKey() : misconfigured();
     }
     const decision = this.#fallback?.decide(take, !error.mustDeny);

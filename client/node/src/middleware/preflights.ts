@@ -19,12 +19,13 @@ export const MAX_ANSWER_BYTES = 16;
 /**
  * Reports whether a CORS handler has answered, or the application behind a proxy is down. Access-Control-Allow-Origin
  * is no sign, because many applications add it to all responses. A CORS handler that refuses the origin sends only
- * Vary.
+ * Vary. A router that answers OPTIONS itself sends Allow, and often the methods as the body too.
  */
 export function isFree(status: number, header: (name: string) => unknown, bytes: number): boolean {
   const allows = (header("access-control-allow-methods") ?? header("access-control-allow-headers")) != null;
   const varies = /access-control-request-/i.test(String(header("vary")));
-  return ((allows || varies) && status < 300 && bytes <= MAX_ANSWER_BYTES) || (status >= 502 && status <= 504);
+  const answers = header("allow") != null || ((allows || varies) && bytes <= MAX_ANSWER_BYTES);
+  return (answers && status < 300) || (status >= 502 && status <= 504);
 }
 
 /** The preflights of one address. Only the holder of the turn changes it. */

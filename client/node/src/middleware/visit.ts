@@ -6,8 +6,6 @@ export interface Visit {
   query: string;
   /** Takes a name in lower case. */
   header(name: string): string | null | undefined;
-  /** Lists all headers, with their names in lower case. */
-  headers(): Iterable<[string, unknown]>;
   /** Reports whether the visitor hung up before the server read its address. */
   lostAddress(): boolean;
 }
