@@ -40,6 +40,28 @@ func TestRefundTakeCreditsNoLaterWindow(t *testing.T) {
 	})
 }
 
+// The clock of a bubble starts at midnight.
+func TestRefundTakeWorksAtTheFirstInstantOfAWindowAndAtAnyAgeOfABucket(t *testing.T) {
+	for algorithm, age := range map[jatah.Algorithm]time.Duration{jatah.FixedWindow: 0, jatah.TokenBucket: time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Algorithm: algorithm}
+			l := clientOfNode(t, client.Config{}, limit).Limiter("api")
+			taken, at := l.Take(t.Context(), key("u1"), 40), time.Now()
+			time.Sleep(age)
+			left := l.Take(t.Context(), key("u1"), 50).Remaining
+			wantAllowed(t, "refund after "+age.String(), l.RefundTake(t.Context(), key("u1"), 30, taken, at), left+30)
+		})
+	}
+}
+
+func TestRefundTakeOfAFailedTakeAsksNoNode(t *testing.T) {
+	s := scripted(yes)
+	l := clientOver(t, direct(s.ServeHTTP)).Limiter("api")
+	d := l.RefundTake(t.Context(), key("u1"), 1, client.Decision{Err: client.ErrUncertain}, time.Now())
+	expect.Equal(t, "OK", d.OK && d.Err == nil, true)
+	expect.Equal(t, "requests", len(s.requests()), 0)
+}
+
 // The node applies each call, but the client does not get the response. The connection has been used before, because
 // net/http repeats some requests by itself on such a connection.
 func TestACallWhoseResponseIsLostIsNotSentAgain(t *testing.T) {

@@ -45,6 +45,38 @@ func everyCall(s *scene) {
 	s.want(late, "deadline")
 }
 
+func (s *scene) takeAndRefund(takes ...op) {
+	s.Helper()
+	s.want(op{Op: "take_and_refund", Takes: takes}, "allowed")
+}
+
+// A refund returns what its take has paid: all if it was admitted, and nothing if it or another of its takes was denied.
+func refundsOfTakes(s *scene) {
+	s.want(s.op("take", "api", 60), "allowed")
+	for _, takes := range [][]op{
+		{s.op("", "api", 30)}, {s.op("", "api", 50)}, {s.op("", "api", 30), s.op("", "web", 3)},
+	} {
+		s.takeAndRefund(takes...)
+		s.wantLeft(40)
+	}
+}
+
+func refundInDryRun(s *scene) {
+	s.want(s.op("take", "trial", 9), "allowed")
+	s.takeAndRefund(s.op("", "trial", 5))
+	if r := s.do(s.op("peek", "trial", 0)); r.Remaining != 1 {
+		s.Errorf("got %+v, want 1 left", r)
+	}
+}
+
+// A take that passes only by dry run has still paid its parent. Without their refunds, these would use that up.
+func refundUnderParent(s *scene) {
+	for range 6 {
+		s.takeAndRefund(s.op("", "trial-child", 200))
+	}
+	s.want(s.op("take", "trial-child", 200), "allowed")
+}
+
 func badInput(s *scene) {
 	s.want(s.op("take", "unknown", 1), "invalid")
 	s.want(s.op("take", "api", -1), "invalid")

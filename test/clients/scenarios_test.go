@@ -41,6 +41,9 @@ var (
 var scenarios = []scenario{
 	// calls_test.go
 	{name: "every call", run: everyCall},
+	{name: "refunds of takes", run: refundsOfTakes},
+	{name: "refund in dry run", run: refundInDryRun},
+	{name: "refund under a parent", run: refundUnderParent, unreleased: true},
 	{name: "bad input", run: badInput},
 	{name: "unknown options", run: unknownOptions, only: dynamic},
 	{name: "token and TLS", run: tokenAndTLS},
@@ -140,6 +143,9 @@ const limits = `limits:
 - {name: fast, rate: 10/s, burst: 1}
 - {name: site, rate: 10/s, burst: 1}
 - {name: child, rate: 100/s, parent: site}
+- {name: trial, rate: 10/day, mode: strict, dry_run: true}
+- {name: total, rate: 1/day, burst: 1000, mode: strict}
+- {name: trial-child, rate: 10/day, mode: strict, dry_run: true, parent: total}
 - {name: local, rate: 300/day, mode: split}
 `
 

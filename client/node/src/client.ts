@@ -19,7 +19,7 @@ export interface WaitOptions extends Usage {
 }
 
 export interface RefundOptions extends Usage {
-  /** The take, and Date.now() when it returned. If its window has ended, the refund then credits no later one. */
+  /** The take, and Date.now() when it returned. Then only what the take has paid returns, and to no later window. */
   taken?: { decision: Decision; at: number };
 }
 
@@ -30,8 +30,9 @@ function describeTake({ taken }: RefundOptions): object {
   if (decision?.allowed == null || !Number.isSafeInteger(at)) {
     throw new InvalidError("taken must be { decision, at }, with the result of the take and Date.now()");
   }
-  const ago = Math.max(1, Date.now() - at); // 0 would name no take
-  return { ago_ms: ago, reset_after_ms: decision.resetAfterMs ?? undefined, delay_ms: decision.delayMs };
+  const ago = Math.max(0, Date.now() - at);
+  const unpaid = decision.dryRun || decision.source === "allow" || undefined;
+  return { ago_ms: ago, reset_after_ms: decision.resetAfterMs ?? undefined, delay_ms: decision.delayMs, unpaid };
 }
 
 const USAGE = ["cost", "plan", "quota"];
@@ -76,7 +77,9 @@ export class BaseClient {
     checkOptions("takeAll", options, []);
     for (const take of takes) checkOptions("a take of takeAll", take, ["limit", "key", ...USAGE]);
     const body = JSON.stringify({ takes: takes.map((take) => takeBody(take.limit, take.key, take)) });
-    return this.#send({ path: "/v1/take-all", body });
+    const all = await this.#send<Decisions>({ path: "/v1/take-all", body });
+    if (!all.allowed) for (const result of all.results) result.rolledBack = true;
+    return all;
   }
 
   /**
@@ -93,7 +96,14 @@ export class BaseClient {
   /** Returns tokens, up to the burst. Like a take, it is retried only if it certainly was not applied. */
   async refund(limit: string, key: Key, options: RefundOptions = {}): Promise<Decision> {
     checkOptions("refund", options, [...USAGE, "taken"]);
-    return this.#correct("refund", { ...takeBody(limit, key, options), ...describeTake(options) });
+    const body = { ...takeBody(limit, key, options), ...describeTake(options) };
+    const take = options.taken?.decision;
+    const nothing = () => ({ ...take, allowed: true, retryAfterMs: 0 }) as Decision;
+    if (take && (!take.allowed || take.rolledBack)) return nothing();
+    return this.#correct("refund", body).catch((error) => {
+      if (error instanceof InvalidError && error.problem.field === "unpaid") return nothing(); // the previous release
+      throw error;
+    });
   }
 
   /** Charges a cost afterwards, even if that leaves the key in debt. It is retried like a refund. */

@@ -136,7 +136,7 @@ test("a refund says how old its take is", async (t) => {
   }
   assert.deepEqual(
     bodies.map((body) => `${body.ago_ms} ${body.reset_after_ms}`),
-    ["3000 7000", "1 7000", "undefined undefined"],
+    ["3000 7000", "0 7000", "undefined undefined"],
   );
   await assert.rejects(client.refund("api", "a", { taken: decision }), { name: "InvalidError" });
 });

@@ -98,9 +98,9 @@ class AsyncClient:
         self, limit: str, key: Key, cost: int = 1, *, plan: str = "", quota: Quota | None = None,
         taken: Decision | None = None,
     ) -> Decision:
-        """Return tokens. Pass the take's decision as `taken`, so that a late refund cannot credit a later window."""
+        """Return tokens. With the take's decision as `taken`, only what it has paid returns, and to no later window."""
         body = _calls.refund(wire.take(limit, key, cost, plan, quota), taken)
-        return wire.decision(*await self._state().post("refund", body))
+        return body if isinstance(body, Decision) else wire.decision(*await self._state().post("refund", body))
 
     async def charge(
         self, limit: str, key: Key, cost: int = 1, *, plan: str = "", quota: Quota | None = None

@@ -85,9 +85,9 @@ class Client:
         self, limit: str, key: Key, cost: int = 1, *, plan: str = "", quota: Quota | None = None,
         taken: Decision | None = None,
     ) -> Decision:
-        """Return tokens. Pass the take's decision as `taken`, so that a late refund cannot credit a later window."""
+        """Return tokens. With the take's decision as `taken`, only what it has paid returns, and to no later window."""
         body = _calls.refund(wire.take(limit, key, cost, plan, quota), taken)
-        return wire.decision(*self._state.get().post("refund", body))
+        return body if isinstance(body, Decision) else wire.decision(*self._state.get().post("refund", body))
 
     def charge(self, limit: str, key: Key, cost: int = 1, *, plan: str = "", quota: Quota | None = None) -> Decision:
         """Charge for work that is done, even if that puts the key into debt."""

@@ -113,7 +113,7 @@ def seconds(body: JSON, name: str) -> float | None:
     return None if millis is None else float(millis) / 1000
 
 
-def decision(body: JSON, headers: Mapping[str, str]) -> Decision:
+def decision(body: JSON, headers: Mapping[str, str], rolled_back: bool = False) -> Decision:
     return Decision(
         allowed=body.get("allowed") is True,
         cost=body.get("cost", 0),
@@ -138,11 +138,12 @@ def decision(body: JSON, headers: Mapping[str, str]) -> Decision:
         key=body.get("key", ""),
         plan=body.get("plan", ""),
         mode=body.get("mode", ""),
+        rolled_back=rolled_back,
     )
 
 
 def result(body: JSON, headers: Mapping[str, str]) -> Result:
-    decisions = [decision(one, headers) for one in body.get("results", [body])]
+    decisions = [decision(one, headers, rolled_back=body.get("allowed") is False) for one in body.get("results", [body])]
     return Result(body.get("allowed", True), body.get("violated", []), decisions)
 
 
