@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -27,36 +28,36 @@ func TestTakeAllByteForByte(t *testing.T) {
 		}{
 			{"", `{"takes":[{"limit":"five","key":"u","cost":4},{"limit":"three","key":["a", "b"],"cost":4}]}`, 429,
 				`{"allowed":false,"violated":["three"],"results":[{"allowed":true,"limit":"five","key":"u","cost":4,` +
-					`"remaining":5,"retry_after_ms":0,"reset_after_ms":0,"mode":"auto","source":"local"},` +
+					`"remaining":5,"retry_after_ms":0,"reset_after_ms":0,"mode":"auto","source":"local","capacity":5},` +
 					`{"allowed":false,"limit":"three","key":["a","b"],"cost":4,"remaining":3,"retry_after_ms":null,` +
-					`"reset_after_ms":0,"mode":"auto","source":"local","reason":"4 ... burst 3"}]}`,
+					`"reset_after_ms":0,"mode":"auto","source":"local","reason":"4 ... burst 3","capacity":3}]}`,
 				"", `"three";r=3`},
 			{"", `{"takes":[{"limit":"five","key":"u","cost":2},{"limit":"three","key":"u","cost":2}]}`, 200,
 				`{"allowed":true,"violated":[],"results":[` +
 					`{"allowed":true,"limit":"five","key":"u","cost":2,"remaining":3,"retry_after_ms":0,` +
-					`"reset_after_ms":24000,"mode":"auto","source":"local"},` +
+					`"reset_after_ms":24000,"mode":"auto","source":"local","capacity":5},` +
 					`{"allowed":true,"limit":"three","key":"u","cost":2,"remaining":1,"retry_after_ms":0,` +
-					`"reset_after_ms":40000,"mode":"auto","source":"local"}]}`,
+					`"reset_after_ms":40000,"mode":"auto","source":"local","capacity":3}]}`,
 				"", `"three";r=1;t=40`},
 			{"?deny_status=200",
 				`{"takes":[{"limit":"five","key":"u","cost":4},{"limit":"three","key":"u","cost":2}]}`, 200,
 				`{"allowed":false,"violated":["five","three"],"results":[` +
 					`{"allowed":false,"limit":"five","key":"u","cost":4,"remaining":3,"retry_after_ms":12000,` +
-					`"reset_after_ms":24000,"mode":"auto","source":"local"},` +
+					`"reset_after_ms":24000,"mode":"auto","source":"local","capacity":5},` +
 					`{"allowed":false,"limit":"three","key":"u","cost":2,"remaining":1,"retry_after_ms":20000,` +
-					`"reset_after_ms":40000,"mode":"auto","source":"local"}]}`,
+					`"reset_after_ms":40000,"mode":"auto","source":"local","capacity":3}]}`,
 				"20", `"three";r=1;t=20`},
 			{"", `{"takes":[{"limit":"dry","key":"u","cost":2},{"limit":"five","key":"u","cost":0}]}`, 200,
 				`{"allowed":true,"violated":[],"results":[` +
 					`{"allowed":true,"limit":"dry","key":"u","cost":2,"remaining":1,"retry_after_ms":0,` +
-					`"reset_after_ms":0,"mode":"auto","source":"local","dry_run":true},` +
+					`"reset_after_ms":0,"mode":"auto","source":"local","dry_run":true,"capacity":1},` +
 					`{"allowed":true,"limit":"five","key":"u","cost":0,"remaining":3,"retry_after_ms":0,` +
-					`"reset_after_ms":24000,"mode":"auto","source":"local"}]}`,
+					`"reset_after_ms":24000,"mode":"auto","source":"local","capacity":5}]}`,
 				"", `"five";r=3;t=24`},
 			{"", `{"takes":[{"limit":"child","key":"u","cost":7}]}`, 429,
 				`{"allowed":false,"violated":["total"],"results":[` +
 					`{"allowed":false,"limit":"child","key":"u","cost":7,"remaining":6,"retry_after_ms":null,` +
-					`"reset_after_ms":0,"mode":"auto","source":"local","reason":"7 ... parent"}]}`,
+					`"reset_after_ms":0,"mode":"auto","source":"local","reason":"7 ... parent","capacity":60}]}`,
 				"", `"child";r=6`},
 		} {
 			w := a.call("POST", "/v1/take-all"+step.query, step.body)
@@ -113,4 +114,17 @@ func TestALimitInDryRunSendsNoHeaders(t *testing.T) {
 			expect.Equal(t, "headers of "+route, sent, !dryRun)
 		}
 	}
+}
+
+func TestEachResultOfATakeAllHasTheQuotaThatApplied(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t, Config{}, jatah.Limit{Name: "tpm", Rate: jatah.PerMinute(1000),
+			Plans:     map[string]jatah.Quota{"pro": {Rate: jatah.PerMinute(2000)}},
+			Overrides: []jatah.Override{{Key: "vip", Rate: jatah.PerMinute(5000)}}})
+		w := a.call("POST", "/v1/take-all", `{"takes":[{"limit":"tpm","key":"a"},{"limit":"tpm","key":"b","plan":"pro"},
+{"limit":"tpm","key":"c","rate":"3000/min"},{"limit":"tpm","key":"vip","rate":"3000/min"}]}`)
+		got := regexp.MustCompile(`"capacity":(\d+)`).FindAllString(w.Body.String(), -1)
+		expect.Equal(t, "capacities", strings.Join(got, " "),
+			`"capacity":1000 "capacity":2000 "capacity":3000 "capacity":5000`)
+	})
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // fullDecision has every field, and none at its default.
-const fullDecision = `{"allowed":true,"limit":"api","key":["a","b"],"plan":"pro","cost":2,"remaining":3,
+const fullDecision = `{"allowed":true,"limit":"api","key":["a","b"],"plan":"pro","cost":2,"remaining":3,"capacity":7,
 "retry_after_ms":4000,"reset_after_ms":5000,"delay_ms":6000,"mode":"strict","source":"owner","guessed":true,
 "empty_share":true,"dry_run":true,"blocked":true,"reason":"why"}`
 

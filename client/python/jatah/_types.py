@@ -81,6 +81,7 @@ class Decision:
     key: str | Sequence[str] = field(default="", repr=False)
     plan: str = ""  # the plan that applied, if any
     mode: str = ""  # the limit's mode: auto, hybrid, strict or split
+    capacity: int = 0  # the tokens of a full key under the quota that applied; only from take_all
     rolled_back: bool = False  # the request has paid nothing, even if it is allowed, because its take_all was denied
 
     def __bool__(self) -> bool:

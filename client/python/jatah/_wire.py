@@ -138,6 +138,7 @@ def decision(body: JSON, headers: Mapping[str, str], rolled_back: bool = False) 
         key=body.get("key", ""),
         plan=body.get("plan", ""),
         mode=body.get("mode", ""),
+        capacity=body.get("capacity", 0),
         rolled_back=rolled_back,
     )
 
