@@ -67,7 +67,7 @@ func (h *Handler) follow(out *http.ResponseController, w http.ResponseWriter, r 
 	for {
 		next := f.wait() // before the frame, so that none is missed
 		var err error
-		if fr, ok := h.frame(f, v, h.sampler.absentIn(v.scope)); ok {
+		if fr, ok := h.frame(f, v, h.sampler.missingIn(v.scope)); ok {
 			for _, e := range h.node.Inspect().Events(seen) {
 				seen = e.Seq
 				fr.Events = append(fr.Events, event{e.Seq, e.Time.UnixMilli(), e.Kind, e.Node, e.Text, e.Warn})

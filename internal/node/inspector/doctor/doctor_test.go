@@ -147,9 +147,6 @@ func TestFindingsOfANode(t *testing.T) {
 		{"missing", func(w *review, _ *healthReport) {
 			w.missing["n3"] = fanout.ErrNoResponse
 		}, "members", false, "n3 ... not responded ... n1"},
-		{"old", func(w *review, _ *healthReport) {
-			w.missing["n3"] = fanout.ErrUnknownTopic
-		}, "versions", true, "n3 ... cannot report"},
 	} {
 		w := review{self: "n1", info: inspect.Info{Ready: true, K: 2,
 			Members: []inspect.MemberInfo{{Name: "n1", State: inspect.Alive, InView: true},

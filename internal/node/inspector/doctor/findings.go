@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/buildinfo"
-	"github.com/jatah-io/jatah/internal/node/fanout"
 	"github.com/jatah-io/jatah/internal/node/inspector/display"
 	"github.com/jatah-io/jatah/internal/spec"
 )
@@ -111,12 +109,7 @@ func (w *review) checkMembers() {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.missing)) {
-		switch err := w.missing[name]; {
-		case w.gone(name):
-		case errors.Is(err, fanout.ErrUnknownTopic):
-			w.note("versions", []string{name}, fmt.Sprintf("%s runs a version that cannot report its health.", name),
-				"Update it.")
-		default:
+		if !w.gone(name) {
 			w.problem("members", []string{name},
 				fmt.Sprintf("%s is a member but has not responded to %s.", name, w.self),
 				fmt.Sprintf("If the node is down, it will be marked as failed in a few seconds. If it runs, "+

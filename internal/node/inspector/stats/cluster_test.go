@@ -70,17 +70,12 @@ func TestStatsThatCannotBe(t *testing.T) {
 	}
 }
 
-// One member does not know the topic, and another sends an unreadable answer.
 func TestStatsOfAMemberThatCannotTell(t *testing.T) {
 	col := New(testcore.Standalone(t))
-	col.core.Topics.Handle(statsTopic, nil)
-	c, err := col.ClusterStats(t.Context())
-	expect.Is(t, "an earlier version", err, nil)
-	expect.Has(t, "an earlier version", c, expect.Values{"Nodes": nil, "Missing": nil, "Unknown": []string{"n1"}})
 	col.core.Topics.Handle(statsTopic, func(context.Context, string, []byte) ([]byte, error) { return []byte{0xc1}, nil })
-	c, err = col.ClusterStats(t.Context())
+	c, err := col.ClusterStats(t.Context())
 	expect.Is(t, "an unreadable answer", err, nil)
-	expect.Has(t, "an unreadable answer", c, expect.Values{"Nodes": nil, "Missing": []string{"n1"}, "Unknown": nil})
+	expect.Has(t, "an unreadable answer", c, expect.Values{"Nodes": nil, "Missing": []string{"n1"}})
 }
 
 func FuzzStatsResponse(f *testing.F) {
