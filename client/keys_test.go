@@ -25,6 +25,7 @@ func TestKeysAreListedWithTheirExactBytes(t *testing.T) {
 				t.Fatalf("page = %+v, %v, want one key", page, err)
 			}
 			expect.Equal(t, "Used", page.Keys[0].Used, 3)
+			page.RestoreKeys()
 			got = append(got, page.Keys[0].Key)
 			cursor = page.Next
 		}
