@@ -21,6 +21,8 @@ import (
 //  3. The node that has dialed goes on testing, and closes the stream when UDP works again.
 
 const (
+	// firstTestTimeout is short even on a WAN, because dialTunnel tests again, and a starting node has little time.
+	firstTestTimeout = 200 * time.Millisecond
 	// linkPause is the least time between two tests of a link, and failedLinkPause that after a failed test.
 	linkPause       = time.Second
 	failedLinkPause = 5 * time.Second
@@ -71,7 +73,7 @@ func (p *peer) testUDP(ctx context.Context, timeout time.Duration) bool {
 
 // repairLink keeps a tunnel open for as long as UDP fails. It returns an error if the peer responds, but accepts none.
 func (g *gossip) repairLink(p *peer) error {
-	for failed := !p.testUDP(g.ctx, g.stragglerTimeout()); failed && g.transport.Tunnel(p.wire) == nil; {
+	for failed := !p.testUDP(g.ctx, firstTestTimeout); failed && g.transport.Tunnel(p.wire) == nil; {
 		s, err := g.dialTunnel(p)
 		if s == nil {
 			// The peer may not have known this process.
@@ -105,7 +107,7 @@ func (g *gossip) dialTunnel(p *peer) (s *stream.Stream, err error) {
 	case failed != nil, hello.Process != p.proc:
 	// The first test also fails if the peer was stalled or cut off, or is far away. Now that the peer responds, UDP gets
 	// as long as TCP has needed, and time for a few retransmissions.
-	case p.testUDP(g.ctx, time.Since(began)+g.stragglerTimeout()/4):
+	case p.testUDP(g.ctx, time.Since(began)+timingOf(g.cfg.Profile).FirstResend*5/2):
 	case !supported:
 		err = errNoTunnels
 	default:

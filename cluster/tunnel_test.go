@@ -159,6 +159,21 @@ func TestOtherFaultsKeepUDP(t *testing.T) {
 	}
 }
 
+// On a WAN, the first test of a link ends before its response can arrive.
+func TestAWANKeepsUDP(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		w.set(simnet.Conditions{DelayMin: 120 * time.Millisecond, DelayMax: 130 * time.Millisecond})
+		var log testlog.Log
+		for i := 1; i <= 3; i++ {
+			cfg := w.config(fmt.Sprint("n", i))
+			cfg.Profile, cfg.Logger = WAN, log.Logger()
+			w.start(i, cfg)
+		}
+		time.Sleep(30 * time.Second)
+		expect.Equal(t, "tunnels", log.Count(slog.LevelInfo, "member", "address"), 0)
+	})
+}
+
 // proxy is a sidecar through which nodes dial. Unless udp is set, their datagrams go nowhere.
 type proxy struct {
 	udp atomic.Bool

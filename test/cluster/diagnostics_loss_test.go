@@ -70,6 +70,9 @@ func TestALossIsReported(t *testing.T) {
 	}
 	for _, tt := range scale.Rows(1, cases...) {
 		t.Run(tt.name, func(t *testing.T) {
+			if tt.nodes == 2 {
+				testnode.NeedUDP(t, "one of two nodes needs proof of the crash")
+			}
 			dir := t.TempDir()
 			checked.Run(t, limittest.Daily, 0, func(cc *checked.Cluster) {
 				var log testlog.Log

@@ -115,6 +115,9 @@ func TestAKeyKeepsItsUsageAtANodeWithAnotherClock(t *testing.T) {
 	for _, ahead := range clockOffsets {
 		for _, how := range []string{"handoff", "crash"} {
 			t.Run(fmt.Sprint(ahead, "/", how), func(t *testing.T) {
+				if how == "crash" {
+					testnode.NeedUDP(t, "one of two nodes needs proof of the crash")
+				}
 				withSkewedPeers(t, earlyInEachWindow, limits, func(t *testing.T, c *skewedPeers) {
 					first, passed := c.start(0), passedByLimit{}
 					passed.take(t, first.Node, limits, 6)

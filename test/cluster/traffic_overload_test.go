@@ -182,6 +182,7 @@ func TestLongerCallsHaveABoundInAnOverload(t *testing.T) {
 
 // A server is added, which is what an operator does about an overload. Takes wait longer while the keys move.
 func TestAJoinInAnOverloadHasABound(t *testing.T) {
+	testnode.NeedUDP(t, "the testbed lets nothing overtake in a stream, though a tunnel reads ahead")
 	scale.SkipIfSmall(t)
 	inTestbed(t, withServers, func(b *testbed) {
 		b.capacity.Store(&capacity{b.nodeCapacity(), 150 * time.Millisecond})

@@ -28,6 +28,7 @@ type packetRow struct {
 // At low rates, most CPU time goes to waking threads for packets. Unlike that time, their number is the same on
 // every machine.
 func TestPacketsByRequestRate(t *testing.T) {
+	testnode.NeedUDP(t, "it takes all streams for those of instances")
 	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	t.Parallel()
