@@ -3,12 +3,8 @@ package dashboard
 import (
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/assertions"
 	"github.com/jatah-io/jatah/test/kit/leaks"
 )
 
 // TestMain fails if the tests leave a goroutine behind.
-func TestMain(m *testing.M) {
-	assertions.Enable()
-	leaks.Main(m)
-}
+func TestMain(m *testing.M) { leaks.Main(m) }

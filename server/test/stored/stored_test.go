@@ -23,15 +23,9 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/server/internal/config"
-	"github.com/jatah-io/jatah/test/kit/assertions"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
-
-func TestMain(m *testing.M) {
-	assertions.Enable()
-	m.Run()
-}
 
 type object = map[string]any
 

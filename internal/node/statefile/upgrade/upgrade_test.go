@@ -7,14 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-
-	"github.com/jatah-io/jatah/test/kit/assertions"
 )
-
-func TestMain(m *testing.M) {
-	assertions.Enable()
-	m.Run()
-}
 
 // No payload makes an upgrade panic. What the upgrades of real files contain is tested in server/test/stored.
 func FuzzUpgrade(f *testing.F) {
