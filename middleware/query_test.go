@@ -61,7 +61,8 @@ func TestByQueryChargesEveryKeyThatTheApplicationMayRead(t *testing.T) {
 func TestByQueryCannotNameAnAccount(t *testing.T) {
 	inBubble(t, perDay(100, "api"), func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, m.Config{Account: byHeader, Rules: []m.Rule{
-			{Limits: []m.RuleLimit{by(node, "api", m.ByAccount)}}, {Limits: []m.RuleLimit{by(node, "api", m.ByQuery("key"))}},
+			{Limits: []m.RuleLimit{by(node, "api", m.ByAccount)}},
+			{Limits: []m.RuleLimit{by(node, "api", m.ByQuery("key").Plain())}},
 		}})
 		expect.Equal(t, "key", decide(t, e, request("GET", "/?key=ada", someone)).Takes[0].Key, "claimed:ada")
 	})

@@ -29,7 +29,9 @@ func (w *writer) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
-func (w *writer) setStatus(status int) { w.status, w.rpc = status, rpcstatus.NewBody(w.Header()) }
+func (w *writer) setStatus(status int) {
+	w.status, w.rpc = status, rpcstatus.NewBody(status, w.Header())
+}
 
 // begin runs before the first byte is written.
 func (w *writer) begin() {

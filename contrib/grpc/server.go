@@ -35,7 +35,7 @@ func UnaryServer(rules *middleware.RuleSet) grpc.UnaryServerInterceptor {
 		}
 		done := false
 		defer func() { // also when the handler panics
-			o := middleware.Outcome{Status: statusOf(err), Failed: !done}
+			o := outcomeOf(err, done, 0)
 			if m, ok := resp.(proto.Message); ok && done {
 				o.Bytes = int64(proto.Size(m))
 			}
@@ -62,7 +62,7 @@ func StreamServer(rules *middleware.RuleSet) grpc.StreamServerInterceptor {
 		}
 		counted := &stream{ServerStream: ss, ctx: middleware.NewContext(ctx, v), fields: fields}
 		done := false
-		defer func() { v.Settle(ctx, middleware.Outcome{Status: statusOf(err), Bytes: counted.sent, Failed: !done}) }()
+		defer func() { v.Settle(ctx, outcomeOf(err, done, counted.sent)) }()
 		err = handler(srv, counted)
 		done = true
 		return err
@@ -187,12 +187,15 @@ func roundUp(d time.Duration) time.Duration {
 	return (d + time.Millisecond - 1).Truncate(time.Millisecond)
 }
 
-// statusOf returns the HTTP status for the code that the caller gets. gRPC turns the error of a context into a code
-// only after all interceptors have returned.
-func statusOf(err error) int {
+// outcomeOf describes a call by the code that the caller gets. gRPC turns the error of a context into a code only after
+// all interceptors have returned.
+func outcomeOf(err error, returned bool, sent int64) middleware.Outcome {
 	st, ok := status.FromError(err)
 	if !ok {
 		st = status.FromContextError(err)
 	}
-	return middleware.StatusOfGRPC(uint32(st.Code()))
+	return middleware.Outcome{
+		Status: middleware.StatusOfGRPC(uint32(st.Code())), Bytes: sent, Failed: !returned,
+		PlainError: st.Code() == codes.Unknown,
+	}
 }

@@ -8,6 +8,7 @@ import (
 var credentialWords = [][]byte{
 	[]byte("accesskey"), []byte("apikey"), []byte("authorization"), []byte("cookie"), []byte("password"),
 	[]byte("secret"), []byte("session"), []byte("subscriptionkey"), []byte("token"),
+	[]byte("appkey"), []byte("authkey"), []byte("functionskey"), []byte("licensekey"),
 }
 
 // NamesCredential guesses whether a header, cookie or parameter with this name holds a credential. Case and punctuation

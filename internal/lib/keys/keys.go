@@ -2,7 +2,9 @@
 package keys
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
+	"encoding/hex"
 	"iter"
 	"slices"
 	"strings"
@@ -71,4 +73,31 @@ func Parts(key string) iter.Seq[string] {
 			rest = rest[length:]
 		}
 	}
+}
+
+// Claimed marks a part that the client has chosen, where it could otherwise be the key of another client.
+// All other values keep their spelling, because operators type them into overrides and commands.
+const Claimed = "claimed:"
+
+// Unclaimed returns a key without the mark [Claimed] on its parts. It allocates only for a joined key with that mark.
+func Unclaimed(key string) string {
+	if !IsJoined(key) || !strings.Contains(key, Claimed) {
+		return strings.TrimPrefix(key, Claimed)
+	}
+	parts := Split(key)
+	for i, part := range parts {
+		parts[i] = strings.TrimPrefix(part, Claimed)
+	}
+	return Join(parts...)
+}
+
+// Digest returns what stands for a hashed part: its SHA-256 in lowercase hexadecimal.
+func Digest(part string) string {
+	sum := sha256.Sum256([]byte(part))
+	return hex.EncodeToString(sum[:])
+}
+
+// IsDigest reports whether a part could be a result of [Digest].
+func IsDigest(part string) bool {
+	return len(part) == 2*sha256.Size && strings.Trim(part, "0123456789abcdef") == ""
 }

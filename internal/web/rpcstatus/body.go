@@ -31,9 +31,11 @@ type Body struct {
 	end     []byte
 }
 
-// NewBody returns a Body for a response with these headers, or nil if its protocol has no result in the body.
-func NewBody(head http.Header) *Body {
+// NewBody returns a Body for a response, or nil if its protocol has no result in the body.
+func NewBody(status int, head http.Header) *Body {
 	switch t := contentType(head); {
+	case status == http.StatusInternalServerError && t == "application/json": // a unary call of Connect has no frames
+		return &Body{endFlag: connectEnd, prefix: [prefixSize]byte{connectEnd}, filled: prefixSize}
 	case strings.HasPrefix(t, connectType):
 		return &Body{endFlag: connectEnd}
 	case strings.HasPrefix(t, webType) && !strings.HasPrefix(t, webType+"-text"): // the text form is in base64
@@ -63,9 +65,13 @@ func (b *Body) Scan(p []byte) {
 	}
 }
 
+// IsUnknown reports whether the body is that of a unary call of Connect with the code Unknown. It reads only the
+// beginning, because the caller may be able to lengthen the message beyond maxEnd. b may be nil.
+func (b *Body) IsUnknown() bool { return b != nil && bytes.HasPrefix(b.end, []byte(`{"code":"unknown"`)) }
+
 func (b *Body) atEnd() bool { return b.filled == prefixSize && b.prefix[0]&b.endFlag != 0 }
 
-func (b *Body) result() (status int, known bool) {
+func (b *Body) result() (number int, known bool) {
 	if !b.atEnd() {
 		return 0, false
 	}
@@ -90,13 +96,13 @@ func (b *Body) result() (status int, known bool) {
 	return 0, false
 }
 
-func ofConnectEnd(text []byte) (status int, known bool) {
+func ofConnectEnd(text []byte) (number int, known bool) {
 	var end struct{ Error *struct{ Code string } }
 	if err := json.Unmarshal(text, &end); err != nil {
 		return 0, false
 	}
 	if end.Error == nil {
-		return http.StatusOK, true
+		return OK, true
 	}
 	return ofName(end.Error.Code), true
 }

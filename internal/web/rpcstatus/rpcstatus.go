@@ -36,6 +36,12 @@ var codes = []code{
 	{"unauthenticated", http.StatusUnauthorized},
 }
 
+// The numbers of the codes for a success, and for an error to which the handler has given no code.
+const (
+	OK      = 0
+	Unknown = 2
+)
+
 // OfCode returns the HTTP status that stands for a code of gRPC.
 func OfCode(number int) int {
 	if number < 0 || number >= len(codes) {
@@ -45,12 +51,12 @@ func OfCode(number int) int {
 }
 
 func ofName(name string) int {
-	return OfCode(slices.IndexFunc(codes, func(c code) bool { return c.name == name }))
+	return slices.IndexFunc(codes, func(c code) bool { return c.name == name })
 }
 
-func ofNumber(text string) (status int, known bool) {
+func ofNumber(text string) (number int, known bool) {
 	number, err := strconv.Atoi(strings.TrimSpace(text))
-	return OfCode(number), err == nil
+	return number, err == nil
 }
 
 // The prefixes of the content types. A unary call of Connect has none of them, and sends a real HTTP status.
@@ -67,12 +73,11 @@ func contentType(head http.Header) string {
 	return ""
 }
 
-// Of returns the HTTP status that stands for the result of a response with the status 200. That is 200 unless the
-// response is that of an RPC. head includes the trailers, and body may be nil. known is false if an RPC has ended
-// without a result that can be read.
-func Of(head http.Header, body *Body) (status int, known bool) {
+// Of returns the code of a response, which is OK unless the response is that of an RPC. head includes the trailers,
+// and body may be nil. known is false if an RPC has ended without a result that can be read.
+func Of(head http.Header, body *Body) (number int, known bool) {
 	if t := contentType(head); !strings.HasPrefix(t, grpcType) && !strings.HasPrefix(t, connectType) {
-		return http.StatusOK, true
+		return OK, true
 	}
 	for _, name := range [...]string{"Grpc-Status", http.TrailerPrefix + "Grpc-Status"} {
 		if lines := head[name]; len(lines) > 0 {

@@ -40,6 +40,7 @@ func explainCommand() *cobra.Command {
 		},
 	}
 	f.node.register(cmd)
+	addHashFlag(cmd, 0)
 	cmd.Flags().StringVar(&f.limit, "limit", "", "look only at the limit of this `name`")
 	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print the node's answer as JSON")
 	return cmd

@@ -39,5 +39,6 @@ func resetCommand() *cobra.Command {
 		},
 	}
 	node.register(cmd)
+	addHashFlag(cmd, 1)
 	return cmd
 }

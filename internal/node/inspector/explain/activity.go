@@ -85,7 +85,7 @@ func (x *Explainer) handleActivity(_ context.Context, _ string, request []byte) 
 	for _, key := range q.Keys {
 		texts = append(texts, lowerParts(key))
 	}
-	a := keyActivity{Addresses: q.Block && x.ownWidths(q.Limit).Widths != cidr.Widths{}}
+	a := keyActivity{Addresses: q.Block && x.core.KeyForms.Of(q.Limit).Widths != cidr.Widths{}}
 	consider := func(limit, key string) {
 		if limit == q.Limit && cidr.Parse(key).IsValid() {
 			a.Addresses = true

@@ -7,28 +7,32 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/internal/lib/cidr"
+	"github.com/jatah-io/jatah/internal/lib/keys"
 	"github.com/jatah-io/jatah/internal/lib/wire"
+	"github.com/jatah-io/jatah/internal/node/core"
+	"github.com/jatah-io/jatah/internal/node/published"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
-// widthsTopic asks a node how its rules count addresses under a limit. The request is the limit's name.
+// widthsTopic asks a node for the [core.KeyForm] of its rules under a limit. The request is the limit's name.
 const widthsTopic = "jatah.widths"
 
-// ruleWidths is the response of widthsTopic.
-type ruleWidths struct {
-	HasRules bool
-	Widths   cidr.Widths
-}
-
-// UnmatchedBlocks yields the index and a [*spec.OverrideError] for each block of an address or a network that can match
-// no key of the rules that use a limit. It asks the other nodes, because an operator calls a server, and the rules may
-// be those of its instances. A key that is in use may be blocked in any case, since callers can use a limit beside its
-// rules.
-func (x *Explainer) UnmatchedBlocks(ctx context.Context, limit string, all []spec.Override) iter.Seq2[int, error] {
+// UnmatchedBlocks yields the index and a [*spec.OverrideError] for each block that can match no key of the rules that
+// use a limit, and for each new override of a credential that the rules hash. It asks the other nodes, because an
+// operator calls a server, and the rules may be those of its instances. A key that is in use is accepted in any case,
+// since callers can use a limit beside its rules. In an import, only blocks are checked, because a restored cluster has
+// no keys in use yet.
+func (x *Explainer) UnmatchedBlocks(
+	ctx context.Context, limit string, all []spec.Override, isImport bool,
+) iter.Seq2[int, error] {
 	return func(yield func(int, error) bool) {
-		rules := x.ownWidths(limit)
-		mayMiss := func(o spec.Override) bool {
+		rules := x.core.KeyForms.Of(limit)
+		missesAddress := func(o spec.Override) bool {
 			return o.Block && cidr.Parse(o.Key).IsValid() && (!rules.HasRules || whyUnmatched(rules.Widths, o.Key) != "")
+		}
+		mayMiss := func(o spec.Override) bool {
+			needsDigest := (o.Block || !isImport) && (!rules.HasRules || rules.Opaque)
+			return missesAddress(o) || needsDigest && x.isNewUnhashedKey(limit, o)
 		}
 		if !slices.ContainsFunc(all, mayMiss) {
 			return
@@ -37,16 +41,29 @@ func (x *Explainer) UnmatchedBlocks(ctx context.Context, limit string, all []spe
 			return
 		}
 		for i, o := range all {
-			if !mayMiss(o) || x.probe(ctx, limit, o.Key).InUse {
-				continue
+			var reason string
+			switch {
+			case missesAddress(o):
+				reason = fmt.Sprintf("a block of %s cannot match, because the rules of %q %s",
+					o.Key, limit, whyUnmatched(rules.Widths, o.Key))
+			case rules.Hashes && mayMiss(o): // the key is probably a credential, so the error must not repeat it
+				reason = fmt.Sprintf("this key cannot match, because the rules of %q hash their keys; "+
+					"give its SHA-256 digest in hexadecimal, or add --hash to the command", limit)
 			}
-			reason := fmt.Sprintf("a block of %s cannot match, because the rules of %q %s",
-				o.Key, limit, whyUnmatched(rules.Widths, o.Key))
-			if !yield(i, spec.BadOverrideKey(reason)) {
+			if reason != "" && !x.probe(ctx, limit, o.Key).InUse && !yield(i, spec.BadOverrideKey(reason)) {
 				return
 			}
 		}
 	}
+}
+
+// isNewUnhashedKey reports whether o names a key that has no such entry yet, and that no rule with a hashed key gives
+// to a request. Such a rule counts a request without the credential, and a preflight, by a word and the address.
+func (x *Explainer) isNewUnhashedKey(limit string, o spec.Override) bool {
+	parts := keys.Split(keys.Unclaimed(o.Key))
+	byAddress := cidr.Parse(o.Key).IsValid() || parts[0] == "no-key" || parts[0] == "preflight"
+	return o.Key != "" && !byAddress && !slices.ContainsFunc(parts, keys.IsDigest) &&
+		x.core.Overrides.Get(published.OverrideName(limit, o)) == nil
 }
 
 // whyUnmatched ends a sentence about rules whose keys a block of an address or a network misses, or returns "".
@@ -65,25 +82,20 @@ func whyUnmatched(w cidr.Widths, key string) string {
 	return ""
 }
 
-func (x *Explainer) ownWidths(limit string) (own ruleWidths) {
-	own.Widths, own.HasRules = x.core.AddressWidths.Of(limit)
-	return own
-}
-
-// collectWidths returns the finest widths of the nodes that respond.
-func (x *Explainer) collectWidths(ctx context.Context, limit string) ruleWidths {
+// collectWidths returns the form of the keys under the rules of all nodes that respond.
+func (x *Explainer) collectWidths(ctx context.Context, limit string) core.KeyForm {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	all := x.ownWidths(limit)
+	all := x.core.KeyForms.Of(limit)
 	for _, r := range x.core.Topics.CallAll(ctx, widthsTopic, []byte(limit)) {
-		var other ruleWidths
-		if r.Err == nil && wire.Unmarshal(r.Body, &other) == nil && other.HasRules {
-			all = ruleWidths{HasRules: true, Widths: all.Widths.Finest(other.Widths)}
+		var other core.KeyForm
+		if r.Err == nil && wire.Unmarshal(r.Body, &other) == nil {
+			all = all.Join(other)
 		}
 	}
 	return all
 }
 
 func (x *Explainer) handleWidths(_ context.Context, _ string, limit []byte) ([]byte, error) {
-	return wire.Marshal(new(x.ownWidths(string(limit)))), nil
+	return wire.Marshal(new(x.core.KeyForms.Of(string(limit)))), nil
 }

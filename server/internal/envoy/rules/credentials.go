@@ -2,6 +2,7 @@ package rules
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/jatah-io/jatah/internal/web"
 )
@@ -21,6 +22,11 @@ func (p *parser) readHashed(g group, key string) {
 		p.fail(g.fields["hashed"], "another descriptor with the key %q says hashed: %t: make them agree", key, earlier)
 	}
 	d.hashed[key] = hashed
+}
+
+// Hashes reports whether the keys of one of the set's rules have a hashed part.
+func (s *Set) Hashes(r *Rule) bool {
+	return slices.ContainsFunc(r.Entries, func(e Entry) bool { return s.domains[r.Domain].hashed[e.Key] })
 }
 
 // checkCredentials rejects the first rule that counts by each such key, unless a descriptor has made the choice.

@@ -2,13 +2,12 @@ package rules
 
 import (
 	"bytes"
-	"crypto/sha256"
-	"encoding/hex"
 	"slices"
 	"strings"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/lib/cidr"
+	"github.com/jatah-io/jatah/internal/lib/keys"
 )
 
 // domain has the rules of one domain.
@@ -166,7 +165,7 @@ func (d *domain) matchOwn(entries []Entry, own Rate) Match {
 // it has the same key as in the middleware, and the one that an operator types to block it.
 func (d *domain) keyPart(e Entry) string {
 	if d.hashed[e.Key] {
-		return hashOf(e.Value)
+		return keys.Digest(e.Value)
 	}
 	if e.Key == "masked_remote_address" && !strings.Contains(e.Value, ":") {
 		return strings.TrimSuffix(e.Value, "/32")
@@ -191,12 +190,7 @@ func keyOf(parts []string) string {
 	case key == "":
 		return jatah.KeyPrefix("")
 	case len(key) > jatah.MaxKey:
-		return jatah.KeyPrefix(append([]string{"sha256:" + hashOf(key)}, cidr.Kept(key)...)...)
+		return jatah.KeyPrefix(append([]string{"sha256:" + keys.Digest(key)}, cidr.Kept(key)...)...)
 	}
 	return key
-}
-
-func hashOf(text string) string {
-	sum := sha256.Sum256([]byte(text))
-	return hex.EncodeToString(sum[:])
 }

@@ -4,21 +4,25 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/internal/lib/cidr"
+	"github.com/jatah-io/jatah/internal/node/core"
 )
 
-// declareWidths tells the node how much of the client's address is in the keys of each limit, so that the node can
-// reject a block that would match none of them. The node forgets the widths of the set replaced, which may be nil.
-func (rs *RuleSet) declareWidths(replaced *RuleSet) {
-	byLimit := map[string]cidr.Widths{}
+// declareKeys tells the node how much of the client's address is in the keys of each limit, and whether they are
+// hashed, so that the node can reject a block that would match none of them. The node forgets the keys of the set
+// replaced, which may be nil.
+func (rs *RuleSet) declareKeys(replaced *RuleSet) {
+	byLimit := map[string]core.KeyForm{}
 	for _, r := range rs.rules {
-		for i := range r.Limits {
-			u := &r.Limits[i]
-			byLimit[u.name] = byLimit[u.name].Finest(rs.widthsOf(u))
+		for _, u := range r.Limits {
+			form := core.KeyForm{HasRules: true, Widths: rs.widthsOf(&u)}
+			form.Hashes = slices.ContainsFunc(u.parts, func(part Key) bool { return part.hashed })
+			form.Opaque = form.Hashes || len(u.parts) == 1 && u.parts[0].address
+			byLimit[u.name] = byLimit[u.name].Join(form)
 		}
 	}
-	rs.withdrawWidths = rs.node.AddAddressWidths(byLimit)
+	rs.withdrawKeys = rs.node.Core().KeyForms.Add(byLimit)
 	if replaced != nil {
-		replaced.withdrawWidths()
+		replaced.withdrawKeys()
 	}
 }
 
