@@ -14,9 +14,9 @@ func (rs *RuleSet) declareKeys(replaced *RuleSet) {
 	byLimit := map[string]core.KeyForm{}
 	for _, r := range rs.rules {
 		for _, u := range r.Limits {
-			form := core.KeyForm{HasRules: true, Widths: rs.widthsOf(&u)}
-			form.Hashes = slices.ContainsFunc(u.parts, func(part Key) bool { return part.hashed })
-			form.Opaque = form.Hashes || len(u.parts) == 1 && u.parts[0].address
+			form := core.KeyForm{HasWidths: true, Widths: rs.widthsOf(&u)}
+			form.Hashed = slices.ContainsFunc(u.parts, func(part Key) bool { return part.hashed })
+			form.Plain = !form.Hashed && (len(u.parts) != 1 || !u.parts[0].address)
 			byLimit[u.name] = byLimit[u.name].Join(form)
 		}
 	}

@@ -8,21 +8,15 @@ import (
 
 // A KeyForm describes the keys that some rules give to a limit. Nodes send it to each other, so only add to its end.
 type KeyForm struct {
-	HasRules bool
-	Widths   cidr.Widths // how much of a client's address the keys keep
-	Hashes   bool        // the key of some rule has a hashed part
-	Opaque   bool        // the key of every rule has one, or is only an address
+	HasWidths bool        // false for Envoy's rules, which do not know whether a value is an address
+	Widths    cidr.Widths // how much of a client's address the keys keep
+	Hashed    bool        // the key of some rule has a hashed part
+	Plain     bool        // the key of some rule has none, and is not only an address
 }
 
-// Join returns the form of the rules of both f and other.
-func (f KeyForm) Join(other KeyForm) KeyForm {
-	if !f.HasRules {
-		return other
-	}
-	if other.HasRules {
-		f.Widths, f.Hashes, f.Opaque = f.Widths.Finest(other.Widths), f.Hashes || other.Hashes, f.Opaque && other.Opaque
-	}
-	return f
+// Join returns the form of the rules of both f and g.
+func (f KeyForm) Join(g KeyForm) KeyForm {
+	return KeyForm{f.HasWidths || g.HasWidths, f.Widths.Finest(g.Widths), f.Hashed || g.Hashed, f.Plain || g.Plain}
 }
 
 // KeyForms records the forms that the rule sets of a node give to the keys of each limit. The zero value is empty, and

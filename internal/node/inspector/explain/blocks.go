@@ -28,25 +28,22 @@ func (x *Explainer) UnmatchedBlocks(
 	return func(yield func(int, error) bool) {
 		rules := x.core.KeyForms.Of(limit)
 		missesAddress := func(o spec.Override) bool {
-			return o.Block && cidr.Parse(o.Key).IsValid() && (!rules.HasRules || whyUnmatched(rules.Widths, o.Key) != "")
+			return o.Block && cidr.Parse(o.Key).IsValid() && (!rules.HasWidths || whyUnmatched(rules.Widths, o.Key) != "")
 		}
-		mayMiss := func(o spec.Override) bool {
-			needsDigest := (o.Block || !isImport) && (!rules.HasRules || rules.Opaque)
-			return missesAddress(o) || needsDigest && x.isNewUnhashedKey(limit, o)
+		missesDigest := func(o spec.Override) bool {
+			return (o.Block || !isImport) && !rules.Plain && x.isNewUnhashedKey(limit, o)
 		}
-		if !slices.ContainsFunc(all, mayMiss) {
-			return
+		if !slices.ContainsFunc(all, missesAddress) && !slices.ContainsFunc(all, missesDigest) {
+			return // the rules of other nodes can only add keys
 		}
-		if rules = x.collectWidths(ctx, limit); !rules.HasRules {
-			return
-		}
+		rules = x.collectWidths(ctx, limit)
 		for i, o := range all {
 			var reason string
 			switch {
-			case missesAddress(o):
+			case rules.HasWidths && missesAddress(o):
 				reason = fmt.Sprintf("a block of %s cannot match, because the rules of %q %s",
 					o.Key, limit, whyUnmatched(rules.Widths, o.Key))
-			case rules.Hashes && mayMiss(o): // the key is probably a credential, so the error must not repeat it
+			case rules.Hashed && missesDigest(o): // the key is probably a credential, so the error must not repeat it
 				reason = fmt.Sprintf("this key cannot match, because the rules of %q hash their keys; "+
 					"give its SHA-256 digest in hexadecimal, or add --hash to the command", limit)
 			}
