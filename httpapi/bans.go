@@ -7,6 +7,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/logging"
 	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/node/bans"
 	"github.com/jatah-io/jatah/internal/web"
@@ -55,6 +56,7 @@ func (h *Handler) liftBan(r *http.Request) (any, *problem) {
 	case len(lifted) > 0:
 		h.node.Inspect().NoteChange(r.Context(),
 			audit.Change{Action: audit.BanLifted, Key: string(key), Text: "rule " + quote(rule)})
+		logging.Await(r.Context(), h.node.Logger())
 		return map[string]any{"lifted": lifted, "missing": missing}, nil
 	case len(missing) > 0:
 		return nil, unavailable("No node that answered has banned this key by the rule %s, but %s did not answer; "+

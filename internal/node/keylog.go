@@ -5,46 +5,47 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/internal/lib/logging"
 )
 
 // keyLogs is the state of the goroutine that writes the logs of denials and of usage.
 type keyLogs struct {
-	writing sync.Mutex // makes Close wait for the records of the previous minute
+	stop    chan struct{}
+	running sync.WaitGroup
 }
 
 // startKeyLogs turns on the logs that the Config asks for.
 func (n *Node) startKeyLogs() {
 	if n.cfg.LogDenials {
-		n.core.Engine.LogDenials(n.cfg.Logger)
+		n.core.Engine.LogDenials(logging.Direct(n.cfg.Logger))
 	}
 	if n.cfg.LogUsage {
-		n.core.Engine.LogUsage(n.cfg.Logger)
+		n.core.Engine.LogUsage(logging.Direct(n.cfg.Logger))
 	}
+	n.keyLogs.stop = make(chan struct{})
 	if n.cfg.LogDenials || n.cfg.LogUsage {
-		go n.writeKeyLogs()
+		n.keyLogs.running.Go(n.writeKeyLogs)
 	}
 }
 
-// writeKeyLogs flushes the logs at each full minute, until the node ends.
+// writeKeyLogs flushes the logs at each full minute, until closeKeyLogs. While the logger blocks, the sums grow.
 func (n *Node) writeKeyLogs() {
 	engine := n.core.Engine
 	for {
 		now := engine.Now()
 		end := clock.At(now.Time().Truncate(time.Minute).Add(time.Minute))
 		select {
-		case <-n.done:
+		case <-n.keyLogs.stop:
 			return
 		case <-time.After(end.Sub(now)):
 		}
-		n.keyLogs.writing.Lock()
 		engine.FlushLogs(max(end, clock.At(engine.Now().Time().Truncate(time.Minute)))) // the clock may have jumped
-		n.keyLogs.writing.Unlock()
 	}
 }
 
 // closeKeyLogs writes the records of the last minute. The engine must be closed.
 func (n *Node) closeKeyLogs() {
-	n.keyLogs.writing.Lock()
-	defer n.keyLogs.writing.Unlock()
+	close(n.keyLogs.stop)
+	n.keyLogs.running.Wait() // for the records of the previous minute
 	n.core.Engine.CloseLogs()
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/logging"
 	"github.com/jatah-io/jatah/internal/lib/wire"
 	"github.com/jatah-io/jatah/internal/node/audit"
 	"github.com/jatah-io/jatah/internal/node/core"
@@ -41,7 +42,7 @@ func (r *Recorder) NoteChange(ctx context.Context, c audit.Change) {
 		attributes = append(attributes, "what", audit.Printable(c.Text))
 		what = append(what, c.Text)
 	}
-	r.core.Logger.InfoContext(ctx, "admin change", attributes...)
+	logging.Audit(r.core.Logger).InfoContext(ctx, "admin change", attributes...)
 
 	text := fmt.Sprintf("%s by %s: %s", c.Action, who, strings.Join(what, ", "))
 	e := changeEvent{Kind: display.Truncate(c.Action, maxEventWord),
