@@ -80,3 +80,68 @@ func TestANewNodeCopiesTheFilesOfAPredecessorThatStopsSoon(t *testing.T) {
 		})
 	}
 }
+
+// Each deployment has a new name, and starts before its predecessor stops.
+func TestADeploymentUndoesNoResetRefundOrRemoval(t *testing.T) {
+	t.Parallel()
+	daily := jatah.Limit{Name: "daily", Rate: jatah.PerDay(1000), Algorithm: jatah.FixedWindow}
+	block := jatah.Override{Key: "evil", Block: true}
+	for _, lifetime := range []time.Duration{time.Second, 10 * time.Minute} {
+		dir := t.TempDir()
+		synctest.Test(t, func(t *testing.T) {
+			var node *jatah.Node
+			deploy := func(name string) *jatah.Limiter {
+				next, _, _ := embedWithState(t, dir, name)
+				l := next.MustDefine(daily)
+				time.Sleep(10 * time.Second)
+				if node != nil {
+					expect.Is(t, "Close", node.Close(), nil)
+				}
+				node = next
+				time.Sleep(lifetime)
+				return l
+			}
+			l, ctx := deploy("a"), t.Context()
+			l.Take(ctx, "reset", 1000)
+			l.Take(ctx, "refunded", 900)
+			l.Take(ctx, "kept", 7)
+			limittest.SetOverride(t, node, daily.Name, block)
+			l = deploy("b")
+			expect.Is(t, "Reset", l.Reset(ctx, "reset"), nil)
+			l.Refund(ctx, "refunded", 800)
+			expect.Is(t, "RemoveOverride", node.RemoveOverride(ctx, daily.Name, block), nil)
+			if lifetime == time.Second { // the third node finds no running predecessor
+				node.Close()
+			}
+			for _, name := range []string{"c", "d"} {
+				l = deploy(name)
+				for key, want := range map[string]int64{"reset": 0, "refunded": 100, "kept": 7} {
+					expect.Equal(t, key+" at "+name, limittest.Peek(t, l, key).Spent, want)
+				}
+				expect.Equal(t, "blocked at "+name, l.Take(ctx, "evil", 1).Blocked, false)
+			}
+			left, _ := filepath.Glob(dir + "/[ab].[sl][ti]*")
+			expect.Equal(t, "files of the first two nodes", len(left), 0)
+		})
+	}
+}
+
+// The neighbour is away for long, and returns. Later it is replaced itself.
+func TestANeighbourWhoseFilesWereCopiedKeepsThem(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		a, l, _ := embedWithState(t, dir, "a")
+		l.Take(t.Context(), "k", 40)
+		limittest.SetOverride(t, a, perDay.Name, jatah.Override{Key: "evil", Block: true})
+		embedWithState(t, dir, "b")
+		a.Close()
+		time.Sleep(11 * time.Minute)
+		for _, name := range []string{"a", "a2"} {
+			a, l, _ = embedWithState(t, dir, name)
+			expect.Equal(t, "remaining at "+name, limittest.Peek(t, l, "k").Remaining, 60)
+			expect.Equal(t, "blocked at "+name, l.Take(t.Context(), "evil", 1).Blocked, true)
+			a.Close()
+		}
+	})
+}

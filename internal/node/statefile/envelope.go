@@ -28,8 +28,9 @@ type stateHeader struct {
 	Node    string `json:"node"`
 	Cluster string `json:"cluster"`
 	Alone   bool   `json:"alone,omitempty"`
-	Written string `json:"written"`        // orders files; the snapshot has its own time
-	Size    int    `json:"size,omitempty"` // bytes of the payload, if frames may follow the checksum
+	Address string `json:"address,omitempty"` // of the node's HTTP port; see IsTaken
+	Written string `json:"written"`           // orders files; the snapshot has its own time
+	Size    int    `json:"size,omitempty"`    // bytes of the payload, if frames may follow the checksum
 }
 
 // The errors about a file end with what the operator can do to keep its contents.

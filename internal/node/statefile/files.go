@@ -26,6 +26,7 @@ type stateFile struct {
 	header    stateHeader // zero if it is unreadable
 	modified  time.Time
 	written   time.Time // according to the header, or else modified
+	mark      string    // set if the file was copied, and stays; see copiedSuffix
 }
 
 // lookUp describes a file. It returns false if there is none, or if its name is not that of a node's file.
