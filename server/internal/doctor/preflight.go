@@ -29,8 +29,8 @@ func Preflight(ctx context.Context, cfg config.Config) (warnings []string, err e
 			warnings = append(warnings, fmt.Sprintf("serve would fail on this host: %v", err))
 		}
 	}
-	if err := cfg.CheckStateDir(); err != nil {
-		warnings = append(warnings, fmt.Sprintf("serve would fail for this user: %v", err))
+	if err := cfg.CheckStart(); err != nil {
+		warnings = append(warnings, fmt.Sprintf("serve would fail here: %v", err))
 	}
 	if dir := cfg.Node.StateDir; dir != "" {
 		err := tryWriting(dir)

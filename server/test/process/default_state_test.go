@@ -3,6 +3,8 @@ package process
 import (
 	"net/http"
 	"path/filepath"
+	"runtime"
+	"strings"
 	"testing"
 
 	"github.com/jatah-io/jatah/test/kit/expect"
@@ -51,4 +53,18 @@ func TestAServerThatCannotSaveItsStateNamesBothWaysOut(t *testing.T) {
 			t.Errorf("with the home %q, serve said %q", home, s.Log())
 		}
 	}
+}
+
+func TestServersOnOnePortOfTwoAddressesShareNoState(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("needs the address 127.0.0.2")
+	}
+	besideOthers(t)
+	home, address := t.TempDir(), proctest.Addresses(t, 1)[0]
+	first := serveAtHome(t, home, address)
+	first.waitReady()
+	expectCommand(t, 0, "mallory", "block", "--addr", first.http, "calls", "mallory")
+	second := serveAtHome(t, home, strings.Replace(address, "127.0.0.1", "127.0.0.2", 1))
+	second.waitReady()
+	second.expect("POST", "/v1/take", `{"limit":"calls","key":"mallory"}`, http.StatusOK, "")
 }
