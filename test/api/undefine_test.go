@@ -64,6 +64,20 @@ func TestUndefineRemovesOnlyTheProgramsDefinition(t *testing.T) {
 	expect.Is(t, "after Close", n.Undefine("child"), jatah.ErrClosed)
 }
 
+func TestUndefineKeepsTheParentOfAPublishedLimit(t *testing.T) {
+	n, ctx := testnode.Start(t, testnode.Config{}), t.Context()
+	n.MustDefine(limittest.Hourly("total", 100))
+	child, err := n.Publish(ctx, jatah.Limit{Name: "child", Rate: jatah.PerHour(10), Parent: "total"})
+	expect.Is(t, "Publish", err, nil)
+	expect.ErrorSays(t, "Undefine", n.Undefine("total"), jatah.ErrInvalidLimit, `parent of "child"`)
+	limittest.WantOK(t, "the child", child.Take(ctx, "ada", 1))
+
+	_, err = n.Publish(ctx, limittest.Hourly("total", 50))
+	expect.Is(t, "Publish of the parent", err, nil)
+	expect.Is(t, "Undefine of a parent that is published too", n.Undefine("total"), nil)
+	limittest.WantOK(t, "the child of that parent", child.Take(ctx, "ada", 1))
+}
+
 func TestTheLargestCountMeansUnlimited(t *testing.T) {
 	n := testnode.Start(t, testnode.Config{})
 	most, one := jatah.PerSecond(math.MaxInt64), jatah.PerSecond(1)

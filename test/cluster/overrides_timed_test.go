@@ -108,6 +108,36 @@ func TestHarmlessEndsAreAccepted(t *testing.T) {
 	})
 }
 
+// A replica is cut off, and changes keys whose permanent overrides it has never seen.
+func TestATimedOverrideKeepsThePermanentOneThatItsNodeLacks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cfg := withAPI("")
+		cfg.SyncInterval = time.Second // makes the idle minutes cheap
+		c := testnode.StartCluster(t, 3, cfg)
+		c.Net.Isolate(testnode.Addr(3))
+		late, block := c.Node(3), jatah.Override{Key: "evil", Block: true}
+		ada, bob, eve := jatah.Override{Key: "ada"}, jatah.Override{Key: "bob"}, jatah.Override{Key: "eve"}
+		setAPIOverrides(t, c.Node(1), block, daily(ada, 50, 0), daily(bob, 50, 0))
+		time.Sleep(time.Second)
+		block.Until = time.Now().Add(time.Minute)
+		setAPIOverrides(t, late, block, daily(ada, 500, time.Hour), daily(bob, 500, time.Hour), daily(eve, 500, time.Hour))
+		expect.Is(t, "RemoveOverride", late.RemoveOverride(t.Context(), "api", bob), nil)
+		time.Sleep(time.Second)
+		setAPIOverrides(t, c.Node(1), daily(eve, 70, 0))
+		c.Net.Heal()
+		time.Sleep(200 * time.Second)
+		for _, n := range c.Nodes() {
+			expect.Equal(t, "blocked at "+n.Name(), takeAPI(t, n, "evil", 1).Blocked, true)
+		}
+		wantQuota(t, "during a raise", "ada", 500, c.Nodes()...)
+		wantQuota(t, "after the removal of a raise", "bob", 50, c.Nodes()...)
+		wantQuota(t, "after a later contract", "eve", 70, c.Nodes()...)
+		expect.Is(t, "RemoveOverride", late.RemoveOverride(t.Context(), "api", ada), nil)
+		wantQuota(t, "after the raise", "ada", 50, c.Nodes()...)
+	})
+}
+
 func TestARepeatedRemovalSparesThePermanentOverride(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

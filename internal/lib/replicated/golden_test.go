@@ -2,8 +2,10 @@ package replicated
 
 import (
 	"bytes"
+	"math"
 	"testing"
 
+	"github.com/jatah-io/jatah/internal/lib/wire"
 	"github.com/jatah-io/jatah/test/kit/golden"
 )
 
@@ -25,6 +27,25 @@ func TestGoldenOfTheRegister(t *testing.T) {
 	golden.Value(t, "pull-answer", pullResponse{Sums: []shardSum{{Shard: 1, Sum: 2}}})
 	golden.Value(t, "page-query", pageQuery{Shards: []int{1, 2}, After: "api"})
 	golden.Value(t, "page", page{Records: []byte("records"), Last: "api"})
+}
+
+func TestGoldenOfARecordWithParts(t *testing.T) {
+	want := []record{{Name: "#a", Version: 6, Origin: 7, Value: []byte("value"), Stamps: []stamp{{5, 1}, {3, 2}}}}
+	golden.Both(t, "records-parts", encodeRecords([]*record{&want[0]}), want, func(b []byte) ([]record, error) {
+		list, err := decodeRecords(b)
+		for i := range list {
+			list[i].Later = nil
+		}
+		return list, err
+	})
+}
+
+// A node that knows no stamps keeps them as unknown fields, so they must fit there.
+func TestTheLargestStampsFitAnUnknownField(t *testing.T) {
+	largest := stamp{math.MaxUint64, math.MaxUint64}
+	if size := len(wire.Marshal([]stamp{largest, largest})); size > maxLater {
+		t.Errorf("they take %d bytes", size)
+	}
 }
 
 func TestRegisterPreservesUnknownFields(t *testing.T) {

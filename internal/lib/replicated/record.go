@@ -19,12 +19,27 @@ type record struct {
 	Expires         int64 // Unix seconds; 0: never
 	Shadows         bool  // it replaced a record that would outlive it, so it must leave a tombstone
 
+	Stamps []stamp // of the timed and the permanent part; none if this write has replaced both
+
 	// Later preserves fields of newer versions, on the wire and on disk. A node that received the record without them
 	// would never fetch it again.
 	Later wire.Unknown
 
 	shard int // shardOf(Name)
 	index int // of a tombstone in its recordHeap; guarded by Register.mu
+}
+
+// recordOf returns the record of a write, without Stamps.
+func recordOf(write Write, s stamp) *record {
+	w := &record{Name: write.Name, Version: s.Version, Origin: s.Origin, Deleted: write.Remove}
+	if write.Remove {
+		return w
+	}
+	w.Value = write.Value
+	if !write.Until.IsZero() {
+		w.Expires = write.Until.Truncate(ExpireInterval).Add(2 * ExpireInterval).Unix()
+	}
+	return w
 }
 
 func (w *record) live() bool { return w != nil && !w.Deleted }
@@ -34,11 +49,17 @@ const maxLater = 64
 
 func (w *record) valid() bool {
 	fits := len(w.Name) <= maxName && len(w.Value) <= MaxValue && len(w.Later) <= maxLater
-	return w.Name != "" && w.Version > 0 && fits
+	return w.Name != "" && w.Version > 0 && fits && (len(w.Stamps) == 0 || len(w.Stamps) == 2)
+}
+
+func (w *record) stamp() stamp { return stamp{w.Version, w.Origin} }
+
+func (s stamp) compare(o stamp) int {
+	return cmp.Or(cmp.Compare(s.Version, o.Version), cmp.Compare(s.Origin, o.Origin))
 }
 
 func (w *record) compare(o *record) int {
-	return cmp.Or(cmp.Compare(w.Version, o.Version), cmp.Compare(w.Origin, o.Origin), cmp.Compare(w.Name, o.Name))
+	return cmp.Or(w.stamp().compare(o.stamp()), cmp.Compare(w.Name, o.Name))
 }
 
 func (w *record) hash() uint64 { return Mix(Mix(Mix(w.Version)^w.Origin) ^ hashName(w.Name)) }
@@ -62,7 +83,7 @@ func (w *record) tombstone() *record {
 	if !w.Shadows {
 		return nil
 	}
-	return &record{Name: w.Name, Version: w.Version, Origin: w.Origin, Deleted: true, shard: w.shard}
+	return &record{Name: w.Name, Version: w.Version, Origin: w.Origin, Deleted: true, Stamps: w.Stamps, shard: w.shard}
 }
 
 // recordHeap is a container/heap with the oldest record first.
@@ -91,7 +112,7 @@ func (h *recordHeap) Pop() any {
 }
 
 // recordOverhead is the maximum encoded size of a record, excluding Name, Value and Later.
-const recordOverhead = 44
+const recordOverhead = 85
 
 // firstPage returns the first records that fit into pageSize bytes. One record always fits.
 func firstPage(list []*record) []*record {
@@ -107,10 +128,9 @@ func firstPage(list []*record) []*record {
 
 // encodeRecords is a faster wire.Marshal.
 func encodeRecords(list []*record) []byte {
-	const fixed = 40 // the numbers, flags and lengths of a record take at most this many bytes
 	size := 0
 	for _, w := range list {
-		size += fixed + len(w.Name) + len(w.Value) + len(w.Later)
+		size += recordOverhead + len(w.Name) + len(w.Value) + len(w.Later)
 	}
 	var out wire.Writer
 	out.Grow(size)
@@ -124,6 +144,10 @@ func encodeRecords(list []*record) []byte {
 		out.Blob(w.Value)
 		out.Int(w.Expires)
 		out.Bool(w.Shadows)
+		out.Array(len(w.Stamps))
+		for _, s := range w.Stamps {
+			out.Raw(wire.Marshal(&s))
+		}
 		out.Raw(w.Later)
 		out.End(group)
 	}

@@ -50,7 +50,8 @@ var ErrFull = errtext.New("jatah", "the register is full")
 // cluster.Config. It is safe for concurrent use. Values passed to it or returned by it must not be modified.
 //
 // Each write has a version above all that its writer has seen (Lamport, 1978). The higher version wins, and the origin
-// breaks ties. A deletion is a write that leaves a tombstone. Writes may therefore be reordered and duplicated.
+// breaks ties. A deletion is a write that leaves a tombstone. Writes may therefore be reordered and duplicated. If a
+// value has two parts, the higher version wins each by itself: see [Part].
 //
 // As in a hybrid logical clock, a version is also at least the wall-clock time. A write thus beats an earlier one that
 // its writer has not seen, such as one in the state file of a node that starts later.
@@ -61,6 +62,9 @@ var ErrFull = errtext.New("jatah", "the register is full")
 // An old entry can reappear in two cases: its tombstone was evicted, or the entry that replaced it expired before the
 // two were ever merged.
 type Register struct {
+	// Combine joins the parts of values. Set it before the first write. Without it, the last writer wins both parts.
+	Combine Combiner
+
 	changed func(names []string)
 	origin  uint64 // random
 
@@ -140,6 +144,7 @@ type Write struct {
 	Value  []byte
 	Until  time.Time // the entry expires one to two minutes later; zero: never
 	Remove bool
+	Keeps  Part // the part that this write leaves as it is
 }
 
 // Change is a set of writes that have been assigned versions but are not committed yet.
@@ -189,34 +194,26 @@ func (r *Register) newRecord(write Write, was *record, clock uint64) (*record, e
 	if clock == math.MaxUint64 {
 		return nil, errtext.Errorf("%w: the versions of %q are exhausted; use another name", ErrFull, write.Name)
 	}
-	w := &record{Name: write.Name, Version: clock + 1, Origin: r.origin, Deleted: write.Remove}
-	if write.Remove {
-		return w, nil
-	}
-	w.Value = write.Value
-	if !write.Until.IsZero() {
-		w.Expires = write.Until.Truncate(ExpireInterval).Add(2 * ExpireInterval).Unix()
+	w := recordOf(write, stamp{clock + 1, r.origin})
+	if write.Keeps != None {
+		w.Stamps = []stamp{w.stamp(), w.stamp()}
+		w.Stamps[write.Keeps-Timed] = stamp{}
 	}
 	w.replace(was)
-	return w, nil
+	return r.join(w, was), nil
 }
 
-// Commit applies a change, except to names that have received a newer write since Prepare.
+// Commit applies a change, except to parts that have received a newer write since Prepare.
 func (r *Register) Commit(c Change) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
 	for _, w := range c.records {
-		if r.isNewer(w) {
+		was := r.tableOf(w.Name).records[w.Name]
+		if w = r.join(w, was); w != was {
 			r.store(*w, now)
 		}
 	}
-}
-
-// isNewer reports whether a record supersedes the stored one. Called with mu held.
-func (r *Register) isNewer(w *record) bool {
-	was := r.tableOf(w.Name).records[w.Name]
-	return was == nil || w.compare(was) > 0
 }
 
 // store replaces the record of a name. Called with mu held.
@@ -329,25 +326,26 @@ func (r *Register) namesIn(t *table) (names []string) {
 	return names
 }
 
-// merge stores the records that are newer than ours, and returns the names whose values changed. It returns ErrFull if
+// merge stores what is newer than our records, and returns the names whose values changed. It returns ErrFull if
 // it had to skip some.
 func (r *Register) merge(list []record) (names []string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
-	for _, w := range list {
-		if !r.isNewer(&w) {
+	for i := range list {
+		t := r.tableOf(list[i].Name)
+		was := t.records[list[i].Name]
+		w := r.join(&list[i], was)
+		if w == was {
 			continue
 		}
-		t := r.tableOf(w.Name)
-		was := t.records[w.Name]
 		var g growth
-		g.add(&w, was)
+		g.add(w, was)
 		if full := t.checkCapacity(g, 2); full != nil && !w.expired(now) {
 			err = full
 			continue
 		}
-		r.store(w, now)
+		r.store(*w, now)
 		stored := t.records[w.Name]
 		if stored != nil && r.unsaved != nil {
 			r.unsaved[w.Name] = true
@@ -365,7 +363,7 @@ func (r *Register) Encode(pending ...Change) []byte {
 	all := r.matching(func(*record) bool { return true })
 	r.mu.Unlock()
 	for _, c := range pending {
-		all = append(all, c.records...) // Restore keeps the newer one of two records
+		all = append(all, c.records...) // Restore joins two records of a name
 	}
 	return encodeRecords(all)
 }

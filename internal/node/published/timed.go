@@ -4,12 +4,14 @@ import (
 	"iter"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/lib/replicated"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // A key has at most one timed and one permanent override, and likewise for blocks. The timed one applies until it ends.
 //
 // Both are one entry of the register: the timed override, followed by the permanent one that it has displaced.
+// They are its two parts, so a change to one keeps the other, even if only other nodes have that yet.
 
 // Timed reports whether the override has an end.
 func (o *Override) Timed() bool { return !o.Until.IsZero() }
@@ -39,31 +41,34 @@ func (o *Override) Both() iter.Seq[*Override] {
 	}
 }
 
-// Over returns the entry that results from setting o over an old entry, which may be nil.
+// Over returns the entry that results from setting o over an old entry, which may be nil, and the part that it keeps.
 //
-// A timed override keeps the permanent one. A permanent override ends the timed one, unless it repeats what the key has
-// permanently, as a job does that copies all contracts every night.
-func (o Override) Over(old *Override) *Override { return o.set(old, false) }
-
-// Beneath is like Over, but a permanent override never ends the timed one.
-func (o Override) Beneath(old *Override) *Override { return o.set(old, true) }
-
-func (o Override) set(old *Override, keepTimed bool) *Override {
-	timed, permanent := old.InForce(o.At).timed(), old.permanent()
-	for _, other := range []*Override{permanent, timed} {
-		if other != nil && other.At.Equal(o.At) { // callers tell overrides apart by At
+// A timed override keeps the permanent one. A permanent override ends the timed one, unless keepTimed is set or it
+// repeats what the key has permanently, as a job does that copies all contracts every night.
+func (o Override) Over(old *Override, keepTimed bool) (entry *Override, keeps replicated.Part) {
+	old = old.InForce(o.At)
+	for other := range old.Both() {
+		if other.At.Equal(o.At) { // callers tell overrides apart by At
 			o.At = o.At.Add(time.Nanosecond)
 		}
 	}
 	switch {
 	case o.Timed():
-		o.displaced = permanent
-	case timed != nil && (keepTimed || o.Repeats(old)):
-		kept := *timed
-		kept.displaced = &o
-		return &kept
+		return Combine(&o, old), replicated.Permanent
+	case keepTimed || o.Repeats(old):
+		return Combine(old, &o), replicated.Timed
 	}
-	return &o
+	return &o, replicated.None
+}
+
+// Combine returns an entry with the timed override of one entry and the permanent one of another. All may be nil.
+func Combine(timed, permanent *Override) *Override {
+	if timed == nil || !timed.Timed() {
+		return permanent.permanent()
+	}
+	entry := *timed
+	entry.displaced = permanent.permanent()
+	return &entry
 }
 
 // Repeats reports whether o has the plan or quota of the permanent override of an entry, which may be nil.
@@ -71,14 +76,6 @@ func (o *Override) Repeats(entry *Override) bool {
 	p := entry.permanent()
 	return p != nil && o.Plan == p.Plan &&
 		spec.Describe(spec.QuotaOf(&o.Override)) == spec.Describe(spec.QuotaOf(&p.Override))
-}
-
-// timed returns the timed override of an entry, or nil. o may be nil.
-func (o *Override) timed() *Override {
-	if o != nil && o.Timed() {
-		return o
-	}
-	return nil
 }
 
 // permanent returns the permanent override of an entry, or nil. o may be nil.
@@ -89,12 +86,10 @@ func (o *Override) permanent() *Override {
 	return o
 }
 
-// Without returns what remains of an entry when one of its overrides is removed, or nil.
-func (o *Override) Without(removed *Override) *Override {
-	if removed == o {
-		return o.displaced
+// Without returns what remains of an entry when one of its overrides is removed, or nil, and the part that it keeps.
+func (o *Override) Without(removed *Override) (rest *Override, keeps replicated.Part) {
+	if removed.Timed() {
+		return Combine(nil, o), replicated.Permanent
 	}
-	rest := *o
-	rest.displaced = nil
-	return &rest
+	return Combine(o, nil), replicated.Timed
 }

@@ -35,17 +35,23 @@ func (r *Registry) Redefine(l spec.Spec) (*hybrid.Limiter, error) {
 	})
 }
 
-// Undefine removes the default definition of a name, unless another limit of the program needs it as its parent.
+// Undefine removes the default definition of a name, unless another limit needs it as its parent.
 func (r *Registry) Undefine(name string) error {
 	return r.change(func() error {
 		if r.sources.Get(sources.Default, name) == nil {
 			return nodeerr.Explain(nodeerr.ErrUnknownLimit, "this program has not called Define for %.100q", name)
 		}
+		var needParent []*spec.Spec
 		if r.sources.Get(r.ownSource(), name) == nil { // otherwise the children keep the parent from the node's file
-			for child, l := range r.programLimits() {
-				if l.Parent == name {
-					return spec.Errorf(name, "it is the parent of %q; remove that limit first", child)
-				}
+			needParent = slices.Collect(maps.Values(r.programLimits()))
+		}
+		isLastDefinition := r.inUse[name].Source == sources.Default && r.sources.Get(sources.Adopted, name) == nil
+		if isLastDefinition {
+			needParent = append(needParent, r.children()...) // the published ones too
+		}
+		for _, l := range needParent {
+			if l.Parent == name {
+				return spec.Errorf(name, "it is the parent of %q; remove that limit first", l.Name)
 			}
 		}
 		r.sources.Put(sources.Default, name, nil)

@@ -45,12 +45,8 @@ func (r *Registry) ImportOverrides(
 			if results[i].Unchanged {
 				continue
 			}
-			entry := next.Over(old)
-			if options.KeepTimed {
-				entry = next.Beneath(old)
-			}
-			d.byName[name] = entry
-			isAdded := old == nil || old.Displaced() == nil && entry.Displaced() != nil
+			d.set(name, next, options.KeepTimed)
+			isAdded := old == nil || old.Displaced() == nil && d.entry(name).Displaced() != nil
 			results[i].Replaced = !isAdded
 			changed = append(changed, o)
 		}

@@ -64,8 +64,8 @@ func (r *Registry) removeFrom(
 		return done, nodeerr.Explain(nodeerr.ErrChanged, "the %s has been replaced since; %s has set this one: %s",
 			spec.Kind(entry.Block), entry.By, spec.Describe(entry.Override))
 	}
-	rest := entry.Without(done.removed)
-	write, err := writeOf(name, rest)
+	rest, keeps := entry.Without(done.removed)
+	write, err := writeOf(name, rest, keeps)
 	if err == nil {
 		err = r.changeRegister(write)
 	}
