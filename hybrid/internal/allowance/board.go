@@ -13,12 +13,13 @@ func (l *link) pollDue(now clock.Instant) bool {
 	if !l.readsBoard || l.inFlight > 0 || now >= l.until.Load() || !l.table.inUse(now) {
 		return false
 	}
+	//jatah:mutant board-is-polled
 	return l.behind || now >= l.askedAt.Add(pollTicks*l.table.cfg.Tick)
 }
 
 // applyNews updates the copy of the board, and the accounts of the keys that have a new post.
 func (l *link) applyNews(news *lowbalance.News, sent clock.Instant) {
-	l.board.Apply(news, sent)
+	l.board.Apply(news, sent, len(l.table.routes.Load().links))
 	l.behind = len(news.Items) > 0 && !news.Complete
 	for _, item := range news.Items {
 		if a := l.accounts.Get(item.Hash); a != nil && !a.isClosed() {
@@ -31,17 +32,10 @@ func (l *link) applyNews(news *lowbalance.News, sent clock.Instant) {
 // account then follows the posts.
 func (a *Account) readBoard(now clock.Instant) {
 	board, cfg := &a.link.board, &a.link.table.cfg
-	if now >= board.CompleteAt.Add(cfg.SessionTTL) {
-		return
+	gap, _ := cfg.Place(a.policy.Limit, "")
+	if post, known := board.Get(a.hash, gap, now); known && now < board.CompleteAt.Add(cfg.SessionTTL) {
+		a.setPost(post, board.CompleteAt)
 	}
-	post, found := board.Get(a.hash, now)
-	if !found {
-		gap, _ := cfg.Place(a.policy.Limit, "")
-		if _, mayBeMissing := board.Get(gap, now); mayBeMissing {
-			return
-		}
-	}
-	a.setPost(post, board.CompleteAt)
 }
 
 // setPost stores a posted balance. A key with an allowance has at least its pool, whatever an old post says.

@@ -12,20 +12,22 @@ import (
 )
 
 // The board has the balances of an owner's slow quotas, so that a holder can report the balance of a key that it has
-// never seen. No decision depends on it. It therefore has a log of its own, and a holder that falls behind on the board
-// keeps its session.
+// never seen. No allowance depends on it. It therefore has a log of its own, and a holder that falls behind on the
+// board keeps its session.
 
 const (
-	// A balance is posted when it has changed by 1/Steps of the burst. While the board has fewer than fewPosts keys,
-	// each change is posted, because that costs little.
+	// A balance is posted when it has moved by a step, which is 1/Steps of the burst. While the board has fewer than
+	// fewPosts keys, each change is posted, because that costs little.
 	Steps, fewPosts = 100, 256
-	// maxPosts bounds the posts in one reply.
-	maxPosts = 1000
-	// maxReviews bounds the work of a tick.
-	maxReviews = 4000
+	// maxPosts bounds the posts in one reply, and maxReviews the work of a tick.
+	maxPosts, maxReviews = 1000, 4000
+	// anyGap is the hash of the gap of all limits, for when not even the gap of a key's limit fits.
+	anyGap = 0
 	// gapSlack keeps a gap from being posted again for each key that does not fit.
 	gapSlack = 10 * time.Second
-	// The bytes that a post counts in the memory budget, on the board and in a copy.
+	// boardParts says that a node's board and its copies of the others may fill an eighth of its memory budget.
+	boardParts = 8
+	// The bytes that a post counts in that budget, on the board and in a copy.
 	ownerPostSize, copyPostSize = 160, 64
 )
 
@@ -47,7 +49,7 @@ type Usage struct {
 }
 
 // Review names a key whose tokens return in a way that its post does not tell, as under a sliding window. The owner
-// publishes it again when they have returned. The zero value asks for no review.
+// publishes it again when a step of them has returned. The zero value asks for no review.
 type Review struct {
 	Key string
 	At  clock.Instant
@@ -68,17 +70,30 @@ func (p Post) usedAt(now clock.Instant, perSecond float64) int64 {
 	return p.Used
 }
 
+// describes reports whether a post can stand for a later usage.
+//
+// A holder has either the post or an exact balance from some time since, so all balances that one post stands for must
+// be less than a step apart. Usage normally stays at or above its post. That of a key under review also falls below,
+// so it gets half a step in each direction, and its post must last until the review.
+func (p Post) describes(u *Usage, step int64, now clock.Instant) bool {
+	off := u.Used - p.usedAt(now, u.PerSecond)
+	if u.Key == "" {
+		return off >= 0 && off < step
+	}
+	return 2*max(off, -off) < step && (p.FullAt >= u.At || 2*u.Used < step)
+}
+
 type board struct {
-	posts      keyMap[posted]
+	posts      keyMap[*posted]
 	perLimit   map[string]int
 	log        []logged // by position; only the last entry of a key counts
 	start, end Position
-	gapUntil   clock.Instant // not even a gap has fitted, so no copy is complete until then
 	scannedAt  clock.Instant
 }
 
 type posted struct {
 	Post
+	hash   uint64
 	limit  string
 	review Review
 	at     Position
@@ -86,57 +101,70 @@ type posted struct {
 }
 
 type logged struct {
-	hash uint64
+	post *posted
 	at   Position
 }
 
 func (b *board) clear() {
 	b.posts.Clear()
-	b.perLimit, b.log, b.gapUntil = map[string]int{}, nil, 0
+	b.perLimit, b.log = map[string]int{}, nil
 	b.end++
 	b.start = b.end
+}
+
+// boardBytes returns how much of a budget one board, or one copy, may fill.
+func boardBytes(b *budget.Budget, owners int) int64 {
+	return b.MaxBytes() / boardParts / int64(max(1, owners))
 }
 
 // Publish posts the usage of a key, unless the holders can tell it to within a step already.
 func (s *Set) Publish(now clock.Instant, u *Usage) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.suspendedUntil(u.Limit) != 0 { // nobody has an allowance, and the end of that rebuilds the board
+		return
+	}
 	b, step := &s.board, max(1, u.Burst/Steps)
-	if b.posts.len() < min(fewPosts, s.capacity()/2) {
+	inBudget := (boardBytes(s.cfg.Budget, s.owners) - b.posts.Bytes()) / ownerPostSize
+	free := int(min(int64(s.capacity()-b.posts.len()), inBudget))
+	if b.posts.len() < min(fewPosts, free) {
 		step = 1
 	}
 	old, found := b.posts.byHash[u.Hash]
-	if off := u.Used - old.usedAt(now, u.PerSecond); max(off, -off) < step {
-		if old.review.At != u.At && old.review.Key != "" {
-			old.review.At = u.At
-			b.posts.put(u.Hash, old)
-		}
-		return
-	}
-	// As in the memory budget, a flood under one limit leaves room for the others.
-	free := s.capacity() - b.posts.len()
-	fits := b.perLimit[u.Limit] < budget.Ratio*free && !s.cfg.Budget.Tight()
-	gap, hasGap := b.posts.byHash[u.Gap]
 	switch {
-	case found || fits:
-		b.put(u.Limit, u.Hash, u.Post, Review{strings.Clone(u.Key), u.At})
-	case gap.FullAt >= u.FullAt:
-	case hasGap || free > 0:
-		b.put(u.Limit, u.Gap, Post{Used: 1, FullAt: u.FullAt.Add(gapSlack)}, Review{})
+	case found && old.describes(u, step, now):
+		old.review.At = u.At
+	case !found && (Post{}).describes(u, step, now):
+	// As in the memory budget, a flood under one limit leaves room for the others.
+	case found || b.perLimit[u.Limit] < budget.Ratio*free && !s.cfg.Budget.Tight():
+		b.put(u.Limit, u.Hash, u.Post, u.Review)
+	case b.posts.Has(u.Gap) || free > 0:
+		b.putGap(u, u.Gap)
 	default:
-		b.gapUntil = max(b.gapUntil, u.FullAt)
+		b.putGap(u, anyGap)
 	}
 }
 
-func (b *board) put(limit string, hash uint64, p Post, r Review) {
-	old, found := b.posts.byHash[hash]
-	if !found {
-		old.limit = limit
+func (b *board) putGap(u *Usage, hash uint64) {
+	if old := b.posts.byHash[hash]; old == nil || old.FullAt < u.FullAt {
+		b.put(u.Limit, hash, Post{FullAt: u.FullAt.Add(gapSlack)}, Review{})
+	}
+}
+
+func (b *board) put(limit string, hash uint64, post Post, r Review) {
+	p := b.posts.byHash[hash]
+	if p == nil {
+		p = &posted{hash: hash, limit: limit}
+		b.posts.put(hash, p)
 		b.perLimit[limit]++
 	}
+	if p.review.Key != r.Key {
+		b.posts.addBytes(len(r.Key) - len(p.review.Key))
+		p.review.Key = strings.Clone(r.Key)
+	}
 	b.end++
-	b.posts.put(hash, posted{Post: p, limit: old.limit, review: r, at: b.end, keep: max(old.keep, p.FullAt)})
-	b.log = append(b.log, logged{hash, b.end})
+	p.Post, p.review.At, p.at, p.keep = post, r.At, b.end, max(p.keep, post.FullAt)
+	b.log = append(b.log, logged{p, b.end})
 }
 
 // ExpirePosts removes the posts that have expired, and returns the keys whose review is due. A removal needs no
@@ -150,19 +178,21 @@ func (s *Set) ExpirePosts(now clock.Instant) (due []Due) {
 	}
 	b.scannedAt = now
 	b.log = slices.DeleteFunc(b.log, func(l logged) bool {
-		p := b.posts.byHash[l.hash]
-		if p.at == l.at && p.keep <= now {
-			b.posts.remove(l.hash)
+		p := l.post
+		switch {
+		case p.at != l.at:
+		case p.keep <= now:
+			b.posts.remove(p.hash)
+			b.posts.addBytes(-len(p.review.Key))
 			if b.perLimit[p.limit]--; b.perLimit[p.limit] == 0 {
 				delete(b.perLimit, p.limit)
 			}
-		}
-		live := p.at == l.at && p.keep > now
-		if live && p.review.At != 0 && p.review.At <= now && len(due) < maxReviews {
+		case p.review.At != 0 && p.review.At <= now && len(due) < maxReviews:
 			due = append(due, Due{p.limit, p.review.Key})
 		}
-		return !live
+		return p.at != l.at || p.keep <= now
 	})
+	b.log = slices.Clone(b.log) // or it would keep the memory of an attack for good
 	return due
 }
 
@@ -185,14 +215,14 @@ func (s *Set) News(now clock.Instant, cursor Position) News {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := &s.board
-	n := News{Start: b.start, End: b.end, Complete: s.Complete() && now >= b.gapUntil}
+	n := News{Start: b.start, End: b.end, Complete: s.Complete()}
 	for _, l := range b.log[sort.Search(len(b.log), func(i int) bool { return b.log[i].at > cursor }):] {
 		if len(n.Items) == maxPosts {
 			n.End, n.Complete = l.at-1, false
 			break
 		}
-		if p := b.posts.byHash[l.hash]; p.at == l.at {
-			n.Items = append(n.Items, Item{l.hash, p.Used, max(0, p.FullAt.Sub(now))})
+		if p := l.post; p.at == l.at {
+			n.Items = append(n.Items, Item{p.hash, p.Used, max(0, p.FullAt.Sub(now))})
 		}
 	}
 	return n
@@ -237,7 +267,8 @@ func NewBoardCopy(b *budget.Budget) BoardCopy {
 }
 
 // Apply adds the reply to a request that was sent at the given time. A holder has only one such request in flight.
-func (c *BoardCopy) Apply(n *News, sent clock.Instant) {
+// It has a copy for each of so many owners.
+func (c *BoardCopy) Apply(n *News, sent clock.Instant, owners int) {
 	if n.Start != c.start {
 		c.Clear()
 	}
@@ -246,16 +277,21 @@ func (c *BoardCopy) Apply(n *News, sent clock.Instant) {
 		c.CompleteAt = sent
 	}
 	for _, item := range n.Items {
-		c.put(item.Hash, Post{item.Used, sent.Add(item.ResetAfter)})
+		hash, p := item.Hash, Post{item.Used, sent.Add(item.ResetAfter)}
+		if fits := c.Has(hash) || c.Bytes() < boardBytes(c.budget, owners); !fits || hash == anyGap {
+			hash, p.FullAt = anyGap, max(p.FullAt, c.byHash[anyGap].FullAt)
+		}
+		c.put(hash, p)
 	}
 }
 
-// Get returns the post of a key, if it has one that has not expired.
-func (c *BoardCopy) Get(hash uint64, now clock.Instant) (p Post, found bool) {
-	if p = c.byHash[hash]; now >= p.FullAt {
-		return Post{}, false
+// Get returns the post of a key, or the zero Post if it has none. In that case, known is false if the post may be
+// missing for lack of room. gap is the Usage.Gap of the key's limit.
+func (c *BoardCopy) Get(hash, gap uint64, now clock.Instant) (p Post, known bool) {
+	if p = c.byHash[hash]; now < p.FullAt {
+		return p, true
 	}
-	return p, true
+	return Post{}, now >= max(c.byHash[anyGap].FullAt, c.byHash[gap].FullAt)
 }
 
 // Expire removes the posts that have expired.
@@ -264,13 +300,9 @@ func (c *BoardCopy) Expire(now clock.Instant) {
 		return
 	}
 	c.scannedAt = now
-	var expired []uint64
-	for hash, p := range c.byHash {
+	for hash, p := range c.byHash { // remove may replace the map, and the loop then goes on with the old one
 		if p.FullAt <= now {
-			expired = append(expired, hash)
+			c.remove(hash)
 		}
-	}
-	for _, hash := range expired {
-		c.remove(hash)
 	}
 }

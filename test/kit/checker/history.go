@@ -19,6 +19,9 @@ type History struct {
 	Escrow int64        // the tokens that other nodes can have spent without the owner's knowledge
 	Faults []Fault
 	Calls  []*Call
+
+	Step      int64         // of the board: see Call.Lag
+	RoundTrip time.Duration // an estimate may show the refill of so long too early
 }
 
 // A Bucket bounds what a key gets.
@@ -100,6 +103,8 @@ type Call struct {
 	FromRecord   bool // the answer comes from the key's record, and is no estimate
 	HasRemaining bool
 	Remaining    int64
+	// Lag, if not 0, promises that Remaining is too high by less than History.Step, plus the usage of so long.
+	Lag time.Duration
 }
 
 func (c *Call) settled() time.Duration { return max(c.To, c.Settled) }

@@ -24,6 +24,8 @@ const (
 	Conservation Rule = "conservation"
 	// Recovery: outside of faults, an owner or its escrow decides every call.
 	Recovery Rule = "recovery"
+	// PostedBalance: outside of faults, the balance that a slow quota shows lacks only recent usage, and less than a step.
+	PostedBalance Rule = "posted balance"
 )
 
 // A Violation is a call that no correct cluster can have answered so.
@@ -60,6 +62,7 @@ func (h *History) Violations() []Violation {
 			j.report(j.ruleOf(c), c, "%.2f tokens too many under %v", extra, rule)
 		}
 		j.checkMostTokens(rule, owned)
+		j.checkEstimates(rule)
 	}
 	if h.Least != nil {
 		j.checkLeastTokens(owned)
@@ -140,6 +143,24 @@ func (j *judge) checkMostTokens(rule *bucket.Rule, calls []*Call) {
 		}
 		if want := int64(max(0, most+rounding)) + j.Escrow; c.HasRemaining && c.Remaining > want {
 			j.report(j.ruleOf(c), c, "got %d, want at most %d remaining", c.Remaining, want)
+		}
+	}
+}
+
+// checkEstimates applies the rule PostedBalance to the admissions that have a Lag.
+func (j *judge) checkEstimates(rule *bucket.Rule) {
+	calls := j.where(func(c *Call) bool {
+		return c.Lag > 0 && c.admitted() && c.HasRemaining && !j.InFault(Span{c.From - c.Lag, c.To})
+	})
+	if len(calls) == 0 {
+		return
+	}
+	slices.SortStableFunc(calls, func(a, b *Call) int { return cmp.Compare(a.From-a.Lag, b.From-b.Lag) })
+	best := j.bestCase(rule)
+	for _, c := range calls {
+		most := best.tokens(c.From-c.Lag, c.To, c.To+j.RoundTrip) - float64(c.Tokens)
+		if want := int64(max(0, most+rounding)) + max(0, j.Step-1); c.Remaining > want {
+			j.report(PostedBalance, c, "got %d, want at most %d remaining", c.Remaining, want)
 		}
 	}
 }

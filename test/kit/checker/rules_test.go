@@ -26,6 +26,9 @@ func TestRules(t *testing.T) {
 	refund := func(c *Call) { c.Kind = Refund }
 	mayStay := func(c *Call) { c.MayStay = true }
 	returns := func(c *Call) { c.MayReturn, c.Settled = true, 21*time.Second }
+	shows := func(remaining int64) func(*Call) {
+		return func(c *Call) { c.HasRemaining, c.Remaining, c.Lag = true, remaining, 2*time.Second }
+	}
 	fault := func(lost int64) []Fault { return []Fault{{Span: Span{10 * time.Second, 20 * time.Second}, Lost: lost}} }
 	exact := []Fault{{Span: fault(0)[0].Span, Exact: true}}
 
@@ -40,6 +43,10 @@ func TestRules(t *testing.T) {
 			[]*Call{call(1, 100, Allowed), call(2, 1, Allowed)}, []Rule{Exactness}},
 		"one token too few": {nil,
 			[]*Call{call(1, 99, Allowed), call(2, 1, Denied)}, []Rule{Exactness}},
+		"an estimate lacks recent usage": {nil,
+			[]*Call{call(1, 10, Allowed), call(3, 10, Allowed), call(4, 1, Allowed, shows(89))}, nil},
+		"an estimate lacks older usage": {nil,
+			[]*Call{call(1, 10, Allowed), call(4, 1, Allowed, shows(90))}, []Rule{PostedBalance}},
 		"a refund is used": {nil,
 			[]*Call{call(1, 100, Allowed), call(2, 5, Allowed, refund), call(3, 5, Allowed)}, nil},
 		"a refund is lost": {nil,

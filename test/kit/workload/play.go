@@ -56,13 +56,9 @@ type Figures struct {
 	FalseDenials      int     // denials of keys that have never been over their limit
 	Utilization       float64 // what the other keys got, divided by what a single node would have given them
 	Failed            int     // requests that got an error, or a decision by the fallback
-	Bytes             float64 // of the packets, for each request
-	Memory            int64   // the most bytes that a node with traffic counts in its budget at the end
 	Guessed           int     // ordinary requests whose headers would omit the balance
-	// Errors has, for each other ordinary take that passed, its Remaining minus the balance of an exact bucket, as a
-	// percentage of the burst. They are sorted.
-	Errors   []float64
-	OldError float64 // the largest that usage of the last 0.7 s does not explain
+	Bytes             float64 // of the packets, for each request
+	Memory            int64   // what all nodes count in their budgets at the end; only Workload.Play sets it
 }
 
 // PercentNear returns the share of the ordinary requests that leave less than half of the burst.
@@ -83,10 +79,6 @@ func (s Script) Play(t *testing.T, net *simnet.Network, nodes []*jatah.Node, lim
 	f := send(t.Context(), nodes, s.Measured, v)
 	f.Packets = float64(net.Stats().Packets-before.Packets) / float64(len(s.Measured))
 	f.Bytes = float64(net.Stats().Bytes-before.Bytes) / float64(len(s.Measured))
-	for _, node := range nodes {
-		f.Memory = max(f.Memory, node.Inspect().Stats().Memory.Used)
-	}
-	slices.Sort(f.Errors)
 	f.OverAdmission, f.FalseDenials, f.Utilization = v.overAdmission(), v.falseDenials, v.checker.Utilization()
 	return f
 }
@@ -100,9 +92,8 @@ func send(ctx context.Context, nodes []*jatah.Node, requests []Request, v *verdi
 		time.Sleep(q.At - time.Since(start))
 		calls.Go(func() {
 			sent, near := v.send(q.Parts)
-			first, passed, failed := take(ctx, nodes[q.Node], q.Parts)
+			passed, failed, guessed := take(ctx, nodes[q.Node], q.Parts)
 			v.answer(q.Parts, sent, passed)
-			excess, old := v.excess(q.Parts[0], first.Remaining)
 			waited := time.Now().UnixNano() > sent
 			mu.Lock()
 			defer mu.Unlock()
@@ -114,10 +105,8 @@ func send(ctx context.Context, nodes []*jatah.Node, requests []Request, v *verdi
 				return
 			}
 			f.Ordinary.add(waited)
-			if first.Guessed {
+			if guessed {
 				f.Guessed++
-			} else if passed {
-				f.Errors, f.OldError = append(f.Errors, excess), max(f.OldError, old)
 			}
 			if !near {
 				f.Far.add(waited)
@@ -128,7 +117,7 @@ func send(ctx context.Context, nodes []*jatah.Node, requests []Request, v *verdi
 	return f
 }
 
-func take(ctx context.Context, node *jatah.Node, parts []Charge) (first jatah.Decision, passed, failed bool) {
+func take(ctx context.Context, node *jatah.Node, parts []Charge) (passed, failed, guessed bool) {
 	reqs := make([]jatah.Request, len(parts))
 	for i, part := range parts {
 		l, _ := node.Lookup(part.Limit) // each node has all limits
@@ -136,10 +125,10 @@ func take(ctx context.Context, node *jatah.Node, parts []Charge) (first jatah.De
 	}
 	if len(reqs) > 1 {
 		all := node.TakeAll(ctx, reqs)
-		return all.Decisions[0], all.OK, slices.ContainsFunc(all.Decisions, hasFailed)
+		return all.OK, slices.ContainsFunc(all.Decisions, hasFailed), all.Decisions[0].Guessed
 	}
 	d := reqs[0].Limiter.Take(ctx, reqs[0].Key, reqs[0].Cost)
-	return d, d.OK, hasFailed(d)
+	return d.OK, hasFailed(d), d.Guessed
 }
 
 func hasFailed(d jatah.Decision) bool {

@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"math"
 	"sync"
 	"testing"
 	"time"
@@ -94,20 +93,6 @@ func (v *verdict) answer(parts []Charge, sent int64, passed bool) {
 	if v.checker.Excused-before == len(parts) {
 		v.falseDenials++
 	}
-}
-
-// excess returns by how much a reported balance exceeds that of the exact bucket, as a percentage of the burst.
-// old leaves out what earlier requests have taken in the last 0.7 s.
-func (v *verdict) excess(part Charge, remaining int64) (all, old float64) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	k := v.key(part)
-	now, recent := time.Now(), -part.Cost
-	for i := len(k.admitted) - 1; i >= 0 && k.admitted[i].Done > now.Add(-700*time.Millisecond).UnixNano(); i-- {
-		recent += k.admitted[i].Cost
-	}
-	tokens, percent := float64(remaining)-math.Floor(k.Balance(now.UnixNano())+1e-6), float64(k.rule.Limit())/100
-	return tokens / percent, (tokens - float64(recent)) / percent
 }
 
 // overAdmission is the deepest debt of any key, in tokens.
