@@ -3,7 +3,7 @@ package jatah
 import (
 	"context"
 
-	"github.com/jatah-io/jatah/internal/lib/convert"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
 )
 
@@ -26,17 +26,22 @@ type Hold node.Hold
 //	return hold.Settle(ctx, map[string]int64{"tokens": used})
 //
 // If the Result is not OK, nothing is held, the Hold is nil, and a request that was not reached has the zero Decision.
-// Hold does not wait for tokens or permits. The end of ctx interrupts the call, but does not end the Hold.
+// Hold does not wait for tokens or permits, so under a queue, wait for the longest [Decision.Delay] yourself. The end
+// of ctx interrupts the call, but does not end the Hold.
 //
 // If you never call Settle, the estimates stay charged, and the permits expire once the Hold is garbage collected.
 func (n *Node) Hold(ctx context.Context, reqs []Request) (*Hold, Result) {
+	requests := make([]node.Request, 0, hybrid.MaxLocalParts) // on the stack
+	for _, r := range reqs {
+		requests = append(requests, r.internal())
+	}
 	decisions := make([]Decision, len(reqs))
 	decided := func(i int, d, _ node.Decision) { decisions[i] = Decision(d) }
-	h, r := n.internal().TakeAndHold(ctx, convert.All(reqs, Request.internal), false, decided)
+	h, r := n.internal().Hold(ctx, requests, decided)
 	return (*Hold)(h), Result{OK: r.OK, Violated: r.Violated, RetryAfter: r.RetryAfter, Decisions: decisions, Err: r.Err}
 }
 
-// Settle releases the permits, and corrects each estimate as [Limiter.RefundTake] or [Limiter.Charge] would. The map
+// Settle corrects each estimate as [Limiter.RefundTake] or [Limiter.Charge] would, and releases the permits. The map
 // actual has the real costs by the name of the limit, and may name limits that the Hold lacks. A request whose limit is
 // not in the map keeps its cost. Settle works even if ctx has ended, and does nothing on a nil Hold or a second call.
 //

@@ -42,6 +42,34 @@ func BenchmarkTakeAll(b *testing.B) {
 	}
 }
 
+// BenchmarkHold compares a hold of three limits with their take-all, on a node alone. The last two cases also correct
+// two estimates.
+func BenchmarkHold(b *testing.B) {
+	node, limits := severalLimits(b, 3, jatah.PerMinute(1e9))
+	var reqs []jatah.Request
+	for _, l := range limits {
+		reqs = append(reqs, jatah.Request{Limiter: l, Key: "user", Cost: 2})
+	}
+	ctx := b.Context()
+	hold := func(actual map[string]int64) func(int) bool {
+		return func(int) bool {
+			h, r := node.Hold(ctx, reqs)
+			return r.OK && h.Settle(ctx, actual) == nil
+		}
+	}
+	run := func(name string, op func(int) bool) {
+		b.Run("call="+name, func(b *testing.B) { measure.Run(b, 1, op) })
+	}
+	run("TakeAll", func(int) bool { return node.TakeAll(ctx, reqs).OK })
+	run("Hold", hold(nil))
+	run("TakeAll_and_refunds", func(int) bool {
+		r, at := node.TakeAll(ctx, reqs), time.Now()
+		return limits[1].RefundTake(ctx, "user", 1, r.Decisions[1], at).OK &&
+			limits[2].RefundTake(ctx, "user", 1, r.Decisions[2], at).OK
+	})
+	run("Hold_and_refunds", hold(map[string]int64{"api1": 1, "api2": 1}))
+}
+
 // BenchmarkTwoLimits is BenchmarkMiddleware with two limits in the rule.
 func BenchmarkTwoLimits(b *testing.B) {
 	for _, result := range results {

@@ -122,17 +122,7 @@ func (p *localPart) countDenial() {
 
 func (p *localPart) denied() bool { return !p.result.OK && p.role != guarantee }
 
-// Result returns what [TakeAll.Finish] would. Take or Deny must have returned true.
-func (all *LocalTakeAll) Result() AllDecision {
-	result := all.Summary()
-	result.Decisions = make([]Decision, all.parts[all.n-1].take+1)
-	for i := range result.Decisions {
-		result.Decisions[i] = all.Decision(i)
-	}
-	return result
-}
-
-// Summary is Result without the decisions.
+// Summary returns what [TakeAll.Finish] would, without the decisions. Take or Deny must have returned true.
 func (all *LocalTakeAll) Summary() AllDecision {
 	result := AllDecision{OK: all.passed}
 	for i := range all.n {
