@@ -10,26 +10,28 @@ import (
 // rounded up to the nanosecond unless stated otherwise, and saturate at Never (292 years). A rate must pass
 // Rate.Validate; one with a Per of 0 or less counts as 0.
 
-// BurstDuration returns how long a full bucket serves all arriving requests: T = b / (R - r), rounded down. It returns
-// Never if the requests are not faster than the refill. A burst of 100 at 10/s serves 50/s for 2.5 s.
+// BurstDuration returns the time from the first request to the first denial of a full bucket: T = n / R, rounded down,
+// with the n of BurstRequests. It returns Never if the requests are not faster than the refill. A burst of 100 at 10/s
+// serves 50/s for 2.48 s.
 func BurstDuration(burst int64, rate, arrivals Rate) time.Duration {
-	gap := new(big.Rat).Sub(perNano(arrivals), perNano(rate))
-	if gap.Sign() <= 0 {
+	n := BurstRequests(burst, rate, arrivals)
+	if n == math.MaxInt64 {
 		return Never
 	}
-	return duration(gap.Quo(tokens(burst), gap), false)
+	return duration(new(big.Rat).Quo(tokens(n), perNano(arrivals)), false)
 }
 
-// BurstRequests returns how many requests of one token pass during BurstDuration: n = b * R / (R - r), rounded down. A
-// burst of 100 at 10/s serves 125 requests that arrive at 50/s. The result is math.MaxInt64 if the burst never ends.
+// BurstRequests returns how many requests of one token pass before the first denial. Each needs a whole token, so
+// n = 1 + (b-1) * R / (R - r), rounded down. A burst of 100 at 10/s serves 124 requests that arrive at 50/s, and a
+// burst of 1 serves one. The result is math.MaxInt64 if the burst never ends.
 func BurstRequests(burst int64, rate, arrivals Rate) int64 {
 	r := perNano(arrivals)
 	gap := new(big.Rat).Sub(r, perNano(rate))
 	if gap.Sign() <= 0 {
 		return math.MaxInt64
 	}
-	n := r.Mul(r, tokens(burst))
-	return whole(n.Quo(n, gap), false)
+	n := r.Mul(r, tokens(max(burst, 1)-1))
+	return whole(n.Add(n.Quo(n, gap), tokens(min(burst, 1))), false)
 }
 
 // Recovery returns how long an idle bucket takes to refill from empty: b / r. It returns Never if the rate is 0 and the

@@ -13,7 +13,7 @@ func ExampleBurstDuration() {
 	fmt.Println(bucket.BurstRequests(100, rate, arrivals))
 	fmt.Println(bucket.Recovery(100, rate))
 	// Output:
-	// 2.5s
-	// 125
+	// 2.48s
+	// 124
 	// 10s
 }

@@ -22,6 +22,29 @@ func TestBurstMathEdgeCases(t *testing.T) {
 	expect.Equal(t, "Recovery that overflows", Recovery(math.MaxInt64, Per(1, year)), Never)
 }
 
+func TestABurstEndsAtTheFirstDenial(t *testing.T) {
+	for _, burst := range []int64{1, 2, 7, 100} {
+		for _, perSecond := range []int64{11, 16, 20, 50, 1000} {
+			rate, arrivals := Per(10, time.Second), Per(perSecond, time.Second)
+			rule, err := Compile(Spec{Rates: []Rate{rate}, Burst: burst})
+			if err != nil {
+				t.Fatal(err)
+			}
+			var state State
+			served, now := int64(0), time.Duration(0)
+			for ; ; served++ {
+				now = time.Duration(served) * time.Second / time.Duration(perSecond)
+				if outcome, _ := rule.Take(&state, Instant(now), 1); !outcome.OK {
+					break
+				}
+			}
+			what := rule.String() + " at " + arrivals.String()
+			expect.Equal(t, "requests of "+what, BurstRequests(burst, rate, arrivals), served)
+			expect.Equal(t, "duration of "+what, BurstDuration(burst, rate, arrivals), now)
+		}
+	}
+}
+
 // The formula agrees with the algorithm, for a client that sends whenever it has a token.
 func TestAverageBurst(t *testing.T) {
 	for text, want := range map[string]time.Duration{

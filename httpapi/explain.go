@@ -62,13 +62,16 @@ func (h *Handler) bansOf(ctx context.Context, key string) (active []activeBan) {
 
 // addBans puts the bans before all other sentences, because a banned key is denied whatever its limits say.
 func addBans(all *inspect.Explanations, active []activeBan) {
-	banned := map[string]bool{}
+	banned := map[string]time.Duration{}
 	for _, ban := range slices.Backward(active) {
-		banned[string(ban.Key)] = true
+		banned[string(ban.Key)] = ban.Left // the longest comes last
 		all.Text = slices.Insert(all.Text, 0, ban.sentence())
 	}
 	for i := range all.Explanations {
-		if e := &all.Explanations[i]; banned[e.Key] {
+		if e := &all.Explanations[i]; banned[e.Key] > 0 {
+			if banned[e.Key] > e.RetryAfter { // the limit's first sentence would promise the next request too early
+				e.RetryAfter, e.Text = banned[e.Key], e.Text[1:]
+			}
 			e.Verdict = inspect.VerdictDenied
 			e.Text = slices.Insert(e.Text, 0, "Banned by a rule, whatever this limit says. See below.")
 		}

@@ -44,7 +44,7 @@ func topOf(t *inspect.Top) bodies.Top {
 		Missing: append([]string{}, t.Missing...)}
 	for i, l := range t.Limits {
 		b.Limits[i] = bodies.TopLimit{Limit: l.Limit, SpanMS: render.CeilDiv(l.Span, time.Millisecond), Sample: l.Sample,
-			Used: topKeysOf(l.Used), Denied: topKeysOf(l.Denied)}
+			DryRun: l.DryRun, Used: topKeysOf(l.Used), Denied: topKeysOf(l.Denied)}
 	}
 	return b
 }

@@ -29,7 +29,7 @@ const (
 
 // causeNames are the causes of a denial as the log shows them.
 var causeNames = [...]string{stats.ByQuota: "quota", stats.ByCost: "cost", stats.ByParent: "parent",
-	stats.ByFallback: "fallback", stats.ByBlock: "block"}
+	stats.ByFallback: "fallback", stats.ByBlock: "block", stats.ByBan: "ban", stats.ByDeadline: "deadline"}
 
 // LogDenials turns the log of denials on, unless it is on already. The caller must call FlushLogs and CloseLogs.
 func (e *Engine) LogDenials(to *slog.Logger) {
@@ -59,13 +59,6 @@ func (e *Engine) eachLog(f func(*keylog.Log)) {
 			f(logs[i])
 		}
 	})
-}
-
-// LogDenial logs a denial that a front end has decided by itself, as for a ban.
-func (l *Limiter) LogDenial(key, cause string) {
-	if l.e.logs.denials.Load() != nil {
-		l.For(key).def.Load().logDenials(key, 1, cause)
-	}
 }
 
 func (def *definition) logDenials(key string, n int64, cause string) {

@@ -21,6 +21,7 @@ type Top struct {
 // an error of about sqrt(count*Sample).
 type LimitTop struct {
 	Limit  string
+	DryRun bool // the limit denies nobody
 	Span   time.Duration
 	Sample int64    // 1: everything was counted
 	Used   []TopKey // sorted by used tokens, highest first

@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"bytes"
 	"fmt"
 	"log/slog"
 	"math"
@@ -90,6 +91,85 @@ func TestUsageIsLoggedWithItsCorrections(t *testing.T) {
 			"usage limit=api key=eve quota=100/d tokens=0 charged=9223372036854775807 refunded=0 first=00:00 last=00:00",
 		})
 	})
+}
+
+func TestTheUsageLogHasOnlyWhatARefundHasReturnedToAWindow(t *testing.T) {
+	for _, rates := range [][]jatah.Rate{{jatah.PerDay(1000)}, {jatah.PerMinute(600), jatah.PerDay(1000)}} {
+		synctest.Test(t, func(t *testing.T) {
+			var log testlog.Log
+			n, ctx := testnode.Start(t, testnode.Config{Logger: log.Logger(), LogUsage: true}), t.Context()
+			api := n.MustDefine(jatah.Limit{Name: "api", Rates: rates, Algorithm: jatah.FixedWindow})
+			time.Sleep(24*time.Hour - time.Minute)
+			yesterday, at := api.Take(ctx, "late", 500), time.Now()
+			time.Sleep(3 * time.Minute)
+			api.Take(ctx, "late", 100)
+			api.RefundTake(ctx, "late", 500, yesterday, at)
+			api.Take(ctx, "large", 100)
+			api.Refund(ctx, "large", 500)
+			today, at := api.Take(ctx, "slow", 500), time.Now()
+			time.Sleep(3 * time.Minute)
+			api.RefundTake(ctx, "slow", 400, today, at)
+			expect.Is(t, "Close", n.Close(), nil)
+			expect.Equal(t, "usage of the second day", log.Count(slog.LevelInfo, "key=late", "tokens=100", "refunded=0"), 1)
+			expect.Equal(t, "refunds of too much", log.Count(slog.LevelInfo, "key=large", "refunded=100"), 1)
+			expect.Equal(t, "refunds within the day", log.Count(slog.LevelInfo, "key=slow", "refunded=400"), 1)
+		})
+	}
+}
+
+// The bucket has refilled during the call, so the refund returns nothing. The caller has still used only 100 tokens.
+func TestTheUsageLogHasTheRefundOfALongCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log testlog.Log
+		n := testnode.Start(t, testnode.Config{Logger: log.Logger(), LogUsage: true})
+		api := n.MustDefine(jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000)})
+		api.Take(t.Context(), "ada", 500)
+		time.Sleep(10 * time.Second)
+		api.Refund(t.Context(), "ada", 400)
+		expect.Is(t, "Close", n.Close(), nil)
+		expect.Equal(t, "records", log.Count(slog.LevelInfo, "tokens=500", "refunded=400"), 1)
+	})
+}
+
+func TestNoTwoKeysLookTheSameInTheLog(t *testing.T) {
+	keys := []string{jatah.Key("Acme Inc", "bob"), jatah.Key("Acme", "Inc bob"), jatah.Key("Acme", "Inc", "bob"),
+		"[Acme Inc bob]", "\xfe", "\xff", "\ufffd"}
+	var log bytes.Buffer
+	for _, handler := range []slog.Handler{slog.NewTextHandler(&log, nil), slog.NewJSONHandler(&log, nil)} {
+		synctest.Test(t, func(t *testing.T) {
+			log.Reset()
+			n := testnode.Start(t, testnode.Config{Logger: slog.New(handler), LogUsage: true})
+			api := n.MustDefine(jatah.Limit{Name: "api", Rate: jatah.PerDay(5)})
+			for _, key := range keys {
+				api.Take(t.Context(), key, 1)
+			}
+			expect.Is(t, "Close", n.Close(), nil)
+			records := map[string]bool{}
+			for line := range strings.Lines(strings.ReplaceAll(log.String(), `\ufffd`, "\ufffd")) {
+				if strings.Contains(line, "refunded") {
+					records[line] = true
+				}
+			}
+			expect.Equal(t, "different records in "+log.String(), len(records), len(keys))
+		})
+	}
+}
+
+func TestALevelThatHidesTheUsageLogIsReportedOnce(t *testing.T) {
+	for level, want := range map[slog.Level]int{slog.LevelInfo: 0, slog.LevelWarn: 1, slog.LevelError: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			var log bytes.Buffer
+			logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: level}))
+			n := testnode.Start(t, testnode.Config{Logger: logger, LogUsage: true})
+			api := n.MustDefine(jatah.Limit{Name: "api", Rate: jatah.PerDay(100)})
+			for range 3 {
+				api.Take(t.Context(), "acme", 7)
+				time.Sleep(time.Minute)
+			}
+			expect.Is(t, "Close", n.Close(), nil)
+			expect.Equal(t, "reports at "+level.String(), strings.Count(log.String(), "lower it to INFO"), want)
+		})
+	}
 }
 
 // A key of 1024 bytes counts as nine.

@@ -9,9 +9,12 @@ import (
 	"hash/maphash"
 	"log/slog"
 	"math"
+	"net/url"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+	"unicode/utf8"
 	"unique"
 
 	"github.com/jatah-io/jatah/internal/lib/clock"
@@ -26,7 +29,7 @@ const (
 )
 
 // maxAttrs is the most attributes that a record has.
-const maxAttrs = 11
+const maxAttrs = 12
 
 // Subject is a limit under one quota.
 type Subject struct {
@@ -69,6 +72,7 @@ type Log struct {
 	seed    maphash.Seed
 	size    atomic.Int64 // of all shards
 	closed  atomic.Bool
+	warned  atomic.Bool // that the logger drops the records
 	shards  [32]shard
 }
 
@@ -183,6 +187,9 @@ func (l *Log) Close() {
 }
 
 func (l *Log) write(attrs []slog.Attr, r *totals, latest clock.Instant) {
+	if !l.logger.Enabled(context.Background(), slog.LevelInfo) && !l.warned.Swap(true) {
+		l.logger.Error("the logger's level hides the records of a log of keys; lower it to INFO", "log", l.message)
+	}
 	for i, name := range l.names {
 		attrs = append(attrs, slog.Int64(name, r.sums[i]))
 	}
@@ -193,11 +200,17 @@ func (l *Log) write(attrs []slog.Attr, r *totals, latest clock.Instant) {
 
 // attrs describes the key and its quota. The key is whole, and the handlers of slog escape it.
 func (r *record) attrs(name string) []slog.Attr {
-	s, key := r.subject.Value(), slog.String("key", name)
-	if parts := keys.Split(name); len(parts) > 1 {
+	s, key, parts := r.subject.Value(), slog.String("key", name), keys.Split(name)
+	if len(parts) > 1 {
 		key = slog.Any("key", parts)
 	}
 	attrs := append(make([]slog.Attr, 0, maxAttrs), slog.String("limit", s.Limit), key, slog.String("quota", s.Quota))
+	// A text log writes a list as [a b], and JSON replaces the bytes that are not UTF-8. A key that could then look like
+	// another also gets the form that is exact.
+	text := strings.Join(parts, ",")
+	if len(parts) > 1 && strings.Contains(text, " ") || strings.HasPrefix(text, "[") || !utf8.ValidString(text) {
+		attrs = append(attrs, slog.String("key_query", url.Values{"key": parts}.Encode()))
+	}
 	if s.Plan != "" {
 		attrs = append(attrs, slog.String("plan", s.Plan))
 	}

@@ -34,6 +34,8 @@ const (
 	ByParent                // a parent had too few tokens
 	ByFallback              // the owner was unresponsive
 	ByBlock                 // the key was blocked
+	ByBan                   // a rule had banned the key
+	ByDeadline              // a queue would have delayed the request for longer than its caller waits
 )
 
 // Denials sums up the denials of one key under one limit. Times are Unix nanoseconds.

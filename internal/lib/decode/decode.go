@@ -58,9 +58,9 @@ func (n Node) decodeStruct(f *Field, target reflect.Value) {
 		field := f.Field(member.Name())
 		if field == nil {
 			n.reportUnknown(member, f, target)
-			continue
+		} else if member.Shape != Null || !n.doc.SkipNull {
+			member.decode(field, target.FieldByIndex(field.Go.Index))
 		}
-		member.decode(field, target.FieldByIndex(field.Go.Index))
 	}
 	if n.validSince(before) { // otherwise a missing field may only be misspelt
 		n.reportMissing(f)

@@ -10,7 +10,11 @@ import (
 
 // FromJSON parses JSON and keeps repeated names. At of each value is a byte offset, for [PlaceIn]. The error is a
 // sentence without a full stop.
-func FromJSON(b []byte) (Value, error) {
+func FromJSON(b []byte) (Value, error) { return StreamJSON(b, nil) }
+
+// StreamJSON is like FromJSON, but passes the items of the outermost lists to each, and leaves those lists empty. The
+// tree of a long list would take twenty times the memory of its text.
+func StreamJSON(b []byte, each func(Value)) (Value, error) {
 	if !utf8.Valid(b) {
 		return Value{}, errors.New("it is not UTF-8 text")
 	}
@@ -21,7 +25,7 @@ func FromJSON(b []byte) (Value, error) {
 		}
 		return Value{}, fmt.Errorf("it is not JSON: %w", err)
 	}
-	r := jsonReader{text: b}
+	r := jsonReader{text: b, each: each}
 	return r.value(), nil
 }
 
@@ -44,6 +48,7 @@ func placeOf(b []byte, end int) string {
 type jsonReader struct {
 	text []byte
 	at   int
+	each func(Value) // see StreamJSON; nil within a list
 	// open has the members so far of the groups that are still open. Each group gets a copy of the right size when it
 	// closes, which saves growing a slice for each of the many small groups in a list.
 	open []Member
@@ -65,9 +70,15 @@ func (r *jsonReader) value() (v Value) {
 		r.open = r.open[:first]
 	case '[':
 		v.Shape = Sequence
-		for !r.closes() {
-			v.Items = append(v.Items, r.value())
+		each := r.each
+		for r.each = nil; !r.closes(); {
+			if each != nil {
+				each(r.value())
+			} else {
+				v.Items = append(v.Items, r.value())
+			}
 		}
+		r.each = each
 	case '"':
 		v.Shape, v.Text = String, unquote(token)
 	case 't', 'f':

@@ -14,6 +14,8 @@ type Document struct {
 	Problem func(at Value, path, text string)
 	// Place describes the position of a value, for messages about two places.
 	Place func(Value) string
+	// SkipNull makes a field that is null count as absent, as the exports of databases mean it.
+	SkipNull bool
 
 	problems int
 	invalid  map[any]bool // has Value.At of each value with an error in it or below it

@@ -102,8 +102,8 @@ func (b burst) printBucket(w io.Writer) {
 	case b.serves == math.MaxInt64:
 		fmt.Fprintf(w, "  the burst lasts\tfor ever\t%s does not empty the bucket\n", b.arrivals)
 	default:
-		fmt.Fprintf(w, "  the burst lasts\t%s\t%d / (%s - %s)\n", roundedTime(b.lasts), size, b.arrivals, b.rate)
-		fmt.Fprintf(w, "  it serves\t%s\t%s * %s\n", b.served(), b.arrivals, roundedTime(b.lasts))
+		fmt.Fprintf(w, "  the burst lasts\t%s\tuntil the first denial at %s\n", roundedTime(b.lasts), b.arrivals)
+		fmt.Fprintf(w, "  it serves\t%s\t%d saved, %d refilled\n", b.served(), size, b.serves-size)
 	}
 	fmt.Fprintf(w, "  it recovers in\t%s\t%d / (%s)\n", roundedTime(b.recovery), size, b.rate)
 }

@@ -76,6 +76,15 @@ func TestImportRejectsInvalidFiles(t *testing.T) {
 		"key,used\na":                                 `used is ""`,
 		"title\nkey,used\n\na,1,200":                  ":4: the row has 3 cells",
 		"key,used,note\na,1,\"x\nb,2,y":               ":2: a quote is out of place",
+		"key,used,note\nacme,1,200,":                  ":2: the row has 4 cells",
+		"key,used,note\nacme,1,200,\nbob,5,":          ":2: the row has 4 cells",
+		"key|used|note\na|5|\ngithub|58321|7|":        ":3: the row has 4 cells",
+		"key,used\n1001.0,1":                          "add a column key_query with key=1001.0",
+		"key;used\n1.001;1":                           "respelled",
+		"key,used\n\"1,001\",1":                       "respelled",
+		"key,used\n'00123,1":                          "respelled",
+		"key,used\nb'acme',1":                         "respelled",
+		"key,used\n1e+16,1":                           "has rounded",
 		"key,used\n,1":                                "0 bytes",
 		"key,used\nm\xfcller,1":                       "save the file as UTF-8",
 		"key,used\n1.23457E+11,1":                     "has rounded",
@@ -105,23 +114,94 @@ func TestImportRejectsAnExportThatEndsWithinALine(t *testing.T) {
 	}
 }
 
+func TestImportKeepsKeysThatOnlyLookRespelled(t *testing.T) {
+	for _, key := range []string{"192.168.100.200", "10.100.100.0", "1.5", "v1.0", "00123", "o'brien", "+1 555 123"} {
+		expect.Equal(t, key, usageIn(t, "key,used\n"+key+",7\n"), fmt.Sprintf("%q 7  0001-01-01T00\n", key))
+	}
+	for text, key := range map[string]string{
+		"key,used,key_query\n1.0,7,key=1.0\n": "1.0",
+		"key,used\n" + `"=""00123""",7`:       "00123",
+	} {
+		expect.Equal(t, text, usageIn(t, text), fmt.Sprintf("%q 7  0001-01-01T00\n", key))
+	}
+}
+
+func TestImportReadsRowsThatAllEndWithASeparator(t *testing.T) {
+	want := usageIn(t, "key,used\na,1\nb,2\n")
+	for _, text := range []string{
+		"key,used\na,1,\n\nb,2,\n(2 rows)\n", "key,used,\na,1,\nb,2\n", "key,used,plan\na,1\nb,2,",
+	} {
+		expect.Equal(t, text, usageIn(t, text), want)
+	}
+}
+
+func overridesIn(t *testing.T, text string) ([]*client.Override, error) {
+	all, err := readOverrides(tempFile(t, text), io.Discard)
+	if err != nil {
+		return nil, err
+	}
+	for _, o := range all {
+		*o = writable(*o)
+	}
+	return all, nil
+}
+
 func TestOverrideImportReadsFilesAsTheyAreSaved(t *testing.T) {
-	const list = `{"overrides": [{"limit": "api", "key": "ü", "plan": "pro"}], "total": 1, "next": ""}`
-	old := strings.Replace(list, `"plan"`, `"billing_day": 15, "plan"`, 1)
-	for _, text := range []string{list, "\ufeff" + list + "\r\n", utf16File(list), old} {
-		got, err := readOverrides(tempFile(t, text))
+	const entry = `{"limit": "api", "key": "ü", "plan": "pro"}`
+	const list = `{"overrides": [` + entry + `], "total": 1, "next": ""}`
+	const rows = "limit,key,plan\napi,ü,pro\n"
+	for _, text := range []string{
+		list, "\ufeff" + list + "\r\n", utf16File(list), "\n[" + entry + "]",
+		strings.Replace(list, `"plan"`, `"billing_day": 15, "Plan"`, 1),
+		strings.Replace(list, `"plan"`, `"rate": null, "burst": null, "until": null, "note": "", "plan"`, 1),
+		rows, utf16File(rows), "Exported,today\n\n" + rows,
+		"Key;Limit;Plan;Rate;Block;Until;Company\r\nü;api;pro;NULL;f;\\N;Acme\r\n",
+	} {
+		got, err := overridesIn(t, text)
 		expect.Equal(t, "error", err, nil)
 		expect.Equal(t, text, got, []*client.Override{{Limit: "api", Key: "ü", Plan: "pro"}})
 	}
-	for entries, want := range map[string]string{
-		strings.Repeat("{},", 100_000) + "{}":                       "an entry needs a limit",
-		`{"limit": "api", "key": "a", "until": "2028-01-01 00:00"}`: "want a time with a zone",
-		`null`: "an entry needs a limit",
-		`{"key": "` + strings.Repeat("k", 1<<20) + `"}`: "larger than 1 MiB",
+}
+
+func TestOverridesAreTheSameInCSVAndJSON(t *testing.T) {
+	want, err := overridesIn(t, `[
+		{"limit": "api", "key": 1001, "rates": ["10/s", "900/h"], "burst": 1500, "note": "a, b"},
+		{"limit": "api", "key": ["acme", "bob"], "block": true, "until": "2028-01-01T00:00:00Z"},
+		{"limit": "api", "prefix": "trial-", "rate": "1/s", "guaranteed": "1/min", "for": "1d"},
+		{"limit": "jobs", "key": "acme", "max": 3}]`)
+	expect.Equal(t, "error of JSON", err, nil)
+	got, err := overridesIn(t, `limit,key,key_query,prefix,rate,burst,max,guaranteed,block,until,for,note
+api,1001,,,10/s+900/h,1500.0,,,,,,"a, b"
+api,,key=acme&key=bob,,,,,,TRUE,2028-01-01
+api,,,trial-,1/s,,,1/min,0,,1d
+jobs,acme,,,,,3`)
+	expect.Equal(t, "error of CSV", err, nil)
+	expect.Equal(t, "overrides", got, want)
+}
+
+func TestOverrideImportRejectsInvalidFiles(t *testing.T) {
+	list := func(fields string) string { return `{"overrides": [{"limit": "api", "key": "a", ` + fields + `}]}` }
+	for text, want := range map[string]string{
+		"[" + strings.Repeat("{},", 100_000) + "{}]":           "line 1, column 2: the entry: needs a limit",
+		list(`"until": "2028-01-01 00:00"`):                    "want a time with a zone",
+		list(`"until": "2035-01-01T00:00:00Z", "until": ""`):   "until: is given twice",
+		list(`"until": "2035-01-01T00:00:00Z", "Until": null`): "until: is given twice",
+		list(`"burst": 1500.5`):                                "burst: needs a whole number",
+		`[{"limit": "api", "key": ["a", null]}]`:               "key: needs texts",
+		`[null]`:                                               "needs a limit",
+		`{"overrides": 5}`:                                     "not one whole list",
+		"":                                                     "empty",
+		"key,plan\na,pro":                                      "at least key,limit",
+		"limit,key,block,expires_at\napi,a,t,2035-01-01":       "name it until",
+		"limit,key,block,untill\napi,a,t,2035-01-01":           "name it until",
+		"limit,key,block,until\napi,a,t,01/02/2035":            ":2: until is",
+		"limit,key,block\napi,a,maybe":                         "want true or false",
+		"limit,key,plan\napi,1001.0,pro":                       "respelled",
+		"limit,key,plan\napi,,pro":                             ":2: the row needs a limit",
+		"api,a,pro\nlimit,key,plan\napi,z,pro":                 ":1: this row is above the header",
 	} {
-		_, err := readOverrides(tempFile(t, `{"overrides": [`+entries+`]}`))
-		if !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%.60s: got %v, want an error with %q", entries, err, want)
+		if _, err := overridesIn(t, text); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%.80q: got %v, want an error with %q", text, err, want)
 		}
 	}
 }

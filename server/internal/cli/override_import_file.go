@@ -2,124 +2,195 @@ package cli
 
 import (
 	"bytes"
-	"encoding/json"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/lib/convert"
+	"github.com/jatah-io/jatah/internal/lib/decode"
 	"github.com/jatah-io/jatah/internal/lib/userinput"
-	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/server/internal/plaintext"
 	"github.com/jatah-io/jatah/server/internal/sheet"
 )
 
-// The limits of a list of overrides, in bytes. Nearly two million overrides fit.
-const (
-	maxOverridesFile = 256 << 20
-	maxOverrideEntry = 1 << 20
+// maxOverridesFile is the limit of a list of overrides, in bytes. Nearly two million overrides fit.
+const maxOverridesFile = 256 << 20
+
+// An overridePage is the output of "jatah override list --json", after its entries were taken out.
+type overridePage struct {
+	Overrides []string `yaml:"overrides" want:"overrides"`
+	Total     int      `yaml:"total"`
+	Next      string   `yaml:"next"`
+}
+
+// An overrideEntry is an entry as it is written. The node checks its values, so that a wrong one keeps no other out.
+type overrideEntry struct {
+	Limit      string   `yaml:"limit"`
+	Key        []string `yaml:"key,single,digits" want:"texts"`
+	Prefix     []string `yaml:"prefix,single,digits" want:"texts"`
+	Plan       string   `yaml:"plan"`
+	Rate       string   `yaml:"rate" want:"a rate such as 100/min"`
+	Rates      []string `yaml:"rates" want:"rates such as 10/s"`
+	Burst      *int64   `yaml:"burst"`
+	Max        int64    `yaml:"max"`
+	Guaranteed string   `yaml:"guaranteed" want:"a rate such as 100/min"`
+	Block      bool     `yaml:"block"`
+	Until      string   `yaml:"until,digits" want:"a time such as 2027-01-01T00:00:00Z"`
+	For        string   `yaml:"for" want:"a duration such as 24h, or window"`
+	Note       string   `yaml:"note"`
+
+	// These are in the lists of this or earlier versions. Only At has an effect: see keepBursts.
+	By         string    `yaml:"by"`
+	At         time.Time `yaml:"at" want:"a time such as 2027-01-01T00:00:00Z"`
+	Unused     string    `yaml:"unused"`
+	BillingDay int       `yaml:"billing_day"`
+}
+
+var (
+	pageFields      = decode.Compile[overridePage]("a list of overrides", nil)
+	entryFields     = decode.Compile[overrideEntry]("an override", nil)
+	overrideColumns = strings.Fields("limit key key_query prefix plan rate burst max guaranteed block until for note")
 )
 
-// readOverrides reads a whole list.
-func readOverrides(path string) ([]*client.Override, error) {
+// readOverrides reads a whole list, in JSON or CSV. It tells log what it has ignored or assumed.
+func readOverrides(path string, log io.Writer) (all []*client.Override, _ error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	var list struct {
-		bodies.OverridePage
-		Overrides overrideList `json:"overrides"`
-	}
-	text := &io.LimitedReader{R: plaintext.NewReader(file), N: maxOverridesFile + 1}
-	in := json.NewDecoder(text)
-	in.DisallowUnknownFields()
-	switch err := in.Decode(&list); {
-	case text.N == 0:
-		return nil, fmt.Errorf("%s is larger than %d MiB: list each limit in a file of its own", path, maxOverridesFile>>20)
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return nil, fmt.Errorf("%s is empty or was cut off", path)
+	t := table{zone: time.UTC}
+	text, err := io.ReadAll(io.LimitReader(plaintext.NewReader(file), maxOverridesFile+1))
+	switch {
 	case err != nil:
-		return nil, fmt.Errorf("%s is not the output of `jatah override list --json`: %s",
-			path, userinput.Truncate(err.Error(), 200))
-	case list.Overrides == nil || list.Next != "" || !isAtEnd(in):
-		return nil, fmt.Errorf("%s is not one whole list, as `jatah override list --json` prints it", path)
+	case len(text) > maxOverridesFile:
+		err = fmt.Errorf("it is larger than %d MiB: list each limit in a file of its own", maxOverridesFile>>20)
+	case bytes.IndexAny(bytes.TrimSpace(text), "{[") == 0 || strings.HasSuffix(path, ".json"):
+		all, err = readOverrideJSON(text)
+	default:
+		all, err = readOverrideRows(&t, text)
 	}
-	return list.Overrides, nil
+	return all, t.finish(path, err, log)
 }
 
-// isAtEnd reports whether only white space is left. Decoder.More would overlook all that follows a stray bracket.
-func isAtEnd(in *json.Decoder) bool {
-	_, err := in.Token()
-	return errors.Is(err, io.EOF)
-}
-
-type overrideList []*client.Override
-
-// UnmarshalJSON rejects a second list. It would replace the first, whose overrides would then be pruned. It stops at
-// the first entry that is no override, before a wrong file fills the memory.
-func (l *overrideList) UnmarshalJSON(text []byte) error {
-	if *l != nil {
-		return errors.New(`it has the field "overrides" twice`)
-	}
-	list := json.NewDecoder(bytes.NewReader(text))
-	if first, _ := list.Token(); first != json.Delim('[') {
-		return json.Unmarshal(text, (*[]*client.Override)(l)) // null, or an error that names the type
-	}
-	*l = overrideList{}
-	entries := newEntryParser()
-	var entry json.RawMessage
-	for list.More() {
-		if err := list.Decode(&entry); err != nil {
-			return err
+// readOverrideJSON reads an overridePage, or a bare list of entries.
+func readOverrideJSON(text []byte) (all []*client.Override, err error) {
+	doc := decode.Document{SkipNull: true, Place: decode.PlaceIn(text)}
+	doc.Problem = func(at decode.Value, path, problem string) {
+		if err == nil {
+			err = fmt.Errorf("%s: %s: %s", doc.Place(at), userinput.Shorten(cmp.Or(path, "the entry")), problem)
 		}
-		o, err := entries.parse(entry)
-		if err != nil {
-			return err
+	}
+	rest, syntax := decode.StreamJSON(text, func(entry decode.Value) {
+		if err == nil {
+			all = append(all, readEntry(doc.Root(entry, "")))
 		}
-		*l = append(*l, o)
+	})
+	if syntax != nil || rest.Shape == decode.Sequence {
+		return all, cmp.Or(syntax, err)
 	}
-	return nil
+	root, page := doc.Root(rest, ""), overridePage{}
+	root.Decode(pageFields, &page)
+	if root.Field("overrides").Shape != decode.Sequence || page.Next != "" {
+		return nil, errors.New("it is not one whole list, as `jatah override list --json` prints it")
+	}
+	return all, err
 }
 
-// An entryParser parses the entries of a list, until one fails. They share a decoder, because a new one for each entry
-// would make more garbage than all the rest of the reading.
-type entryParser struct {
-	text    bytes.Reader
-	decoder *json.Decoder // reads text
+// readEntry reports the mistakes of an entry to its document.
+func readEntry(n decode.Node) *client.Override {
+	for i := range n.Members { // some languages begin a name with a capital letter
+		n.Members[i].Name.Text = strings.ToLower(n.Members[i].Name.Text)
+	}
+	var e overrideEntry
+	n.Decode(entryFields, &e)
+	if e.Limit == "" || len(e.Key)+len(e.Prefix) == 0 {
+		n.Report("needs a limit, and a key or a prefix")
+	}
+	until, hasZone, err := sheet.Time(e.Until, time.UTC)
+	if e.Until != "" && (err != nil || !hasZone) {
+		n.Field("until").Report("is %q, want a time with a zone, such as 2027-01-01T00:00:00Z", userinput.Shorten(e.Until))
+	}
+	return &client.Override{Limit: e.Limit, Plan: e.Plan, Block: e.Block, Until: until, For: e.For, Note: e.Note,
+		Key: asListed(e.Key, false), Prefix: asListed(e.Prefix, n.Field("prefix").Shape == decode.Sequence),
+		Quota: client.Quota{Rate: e.Rate, Rates: e.Rates, Burst: e.Burst, Max: e.Max, Guaranteed: e.Guaranteed},
+		At:    e.At}
 }
 
-func newEntryParser() *entryParser {
-	p := new(entryParser)
-	p.decoder = json.NewDecoder(&p.text)
-	p.decoder.DisallowUnknownFields() // so that a misspelt "until" makes no block permanent
-	return p
+// asListed returns a key or a prefix as it is read from the node's list, so that the two can be compared.
+func asListed(parts []string, isList bool) any {
+	switch {
+	case len(parts) == 0:
+		return nil
+	case len(parts) == 1 && !isList:
+		return parts[0]
+	}
+	return convert.All(parts, func(part string) any { return part })
 }
 
-func (p *entryParser) parse(text []byte) (*client.Override, error) {
-	if len(text) > maxOverrideEntry {
-		return nil, fmt.Errorf("an entry is larger than %d MiB", maxOverrideEntry>>20)
+// readOverrideRows reads a table with one override in each row.
+func readOverrideRows(t *table, text []byte) (all []*client.Override, _ error) {
+	isRow := func(row sheet.Row) bool {
+		o, err := parseOverrideRow(t, row)
+		return err == nil && (o.Plan != "" || o.Rate != "" || o.Block)
 	}
-	var entry struct {
-		client.Override
-		Until      string `json:"until"`
-		BillingDay int    `json:"billing_day"` // in the lists of earlier versions; it has no effect
-	}
-	p.text.Reset(text)
-	if err := p.decoder.Decode(&entry); err != nil {
+	if err := t.open(bytes.NewReader(text), overrideColumns, "limit", isRow); err != nil {
 		return nil, err
 	}
-	if entry.Limit == "" || entry.Key == nil && entry.Prefix == nil {
-		return nil, fmt.Errorf("an entry needs a limit, and a key or a prefix: %s", text)
-	}
-	if entry.Until != "" {
-		until, hasZone, err := sheet.Time(entry.Until, time.UTC)
-		if err != nil || !hasZone {
-			return nil, fmt.Errorf("until is %q, want a time with a zone, such as 2027-01-01T00:00:00Z", entry.Until)
+	err := t.each(func(row sheet.Row) error {
+		o, err := parseOverrideRow(t, row)
+		all = append(all, o)
+		return err
+	})
+	return all, err
+}
+
+func parseOverrideRow(t *table, row sheet.Row) (_ *client.Override, err error) {
+	cell := func(column string) string {
+		if text := t.cell(row, column); !sheet.IsNull(text) {
+			return text
 		}
-		entry.Override.Until = until
+		return ""
 	}
-	return &entry.Override, nil
+	o := &client.Override{Limit: cell("limit"), Plan: cell("plan"), For: cell("for"), Note: cell("note"),
+		Quota: client.Quota{Rate: cell("rate"), Guaranteed: cell("guaranteed")}}
+	if rates := strings.Split(o.Rate, "+"); len(rates) > 1 {
+		o.Rate, o.Rates = "", rates
+	}
+	for _, column := range overrideColumns {
+		text := cell(column)
+		switch {
+		case text == "":
+		case column == "prefix":
+			o.Prefix = text
+		case column == "burst":
+			o.Burst = new(int64)
+			*o.Burst, err = t.Whole(text)
+		case column == "max":
+			o.Max, err = t.Whole(text)
+		case column == "until":
+			o.Until, err = t.readTime(text)
+		case column == "block":
+			if o.Block, err = strconv.ParseBool(text); err != nil {
+				err = errors.New("want true or false")
+			}
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s is %q, %w", column, userinput.Shorten(text), err)
+		}
+	}
+	key, err := parseKeyCells(cell("key"), cell("key_query"))
+	if cell("key")+cell("key_query") != "" {
+		o.Key = asListed(key, false)
+	}
+	if o.Limit == "" || o.Key == nil && o.Prefix == nil && err == nil {
+		return nil, errors.New("the row needs a limit, and a key or a prefix")
+	}
+	return o, err
 }

@@ -23,15 +23,34 @@ func (im *overrideImport) removeUnwanted(ctx context.Context, listed []client.Ov
 			fmt.Fprintf(im.log, "%s is not pruned, because one of its entries was rejected\n", printable(limit))
 		}
 	}
+	contracts := map[string]int{} // by limit
 	unwanted := slices.DeleteFunc(listed, func(o client.Override) bool {
+		if isContract(&o) {
+			contracts[o.Limit]++
+		}
 		return !im.prunable[o.Limit] || !isContract(&o) || im.wanted[nameOf(&o)] || hasLostBytes(&o)
 	})
 	im.total += len(unwanted)
-	if !im.dryRun {
+	refusal := im.checkRemovals(unwanted, contracts)
+	if im.dryRun {
+		for _, o := range unwanted {
+			im.count(&o, outcome{result: resultRemoved})
+		}
+	} else if refusal == nil {
 		return inParallel(ctx, unwanted, im.remove)
 	}
+	return refusal
+}
+
+// checkRemovals refuses to remove more than a tenth, and more than ten, of the contracts of a limit. An export that has
+// broken off can be a valid file, and only its size gives it away.
+func (im *overrideImport) checkRemovals(unwanted []client.Override, contracts map[string]int) error {
+	lacking := map[string]int{}
 	for _, o := range unwanted {
-		im.count(&o, outcome{result: resultRemoved})
+		if lacking[o.Limit]++; lacking[o.Limit] > max(10, contracts[o.Limit]/10) && len(unwanted) > im.allowedRemovals {
+			return fmt.Errorf("nothing was pruned, because the file lacks more than a tenth of the %d permanent overrides "+
+				"of %s; if it is complete, add --allow-removals %d", contracts[o.Limit], printable(o.Limit), len(unwanted))
+		}
 	}
 	return nil
 }

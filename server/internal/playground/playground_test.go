@@ -41,7 +41,7 @@ func (r result) trace(algorithm string) *trace {
 
 func TestTheFiguresAgreeWithTheCurves(t *testing.T) {
 	r := get[result](t, "limit", "", 200)
-	expect.Equal(t, "figures", r.Figures, figures{Lasts: 2.5, Serves: 125, Recovery: 10, Wait: 0.02, RetryAfter: 1})
+	expect.Equal(t, "figures", r.Figures, figures{Lasts: 2.48, Serves: 124, Recovery: 10, Wait: 0.02, RetryAfter: 1})
 	// A frame is 0.1 s, and the flood runs from 2 s to 12 s.
 	expect.Equal(t, "denied 2.4 s into the flood", r.Frames[44].Denied, 0)
 	expect.Equal(t, "2.5 s into the flood", r.Frames[45], frame{Level: 0, Allowed: 125, Denied: 1})
@@ -50,6 +50,12 @@ func TestTheFiguresAgreeWithTheCurves(t *testing.T) {
 
 	calm := get[result](t, "limit", "demand=10", 200)
 	expect.Equal(t, "figures at the rate", calm.Figures, figures{Recovery: 10})
+}
+
+func TestABurstOfOneServesOneRequest(t *testing.T) {
+	r := get[result](t, "limit", "burst=1&demand=11&pattern=steady", 200)
+	first := r.Frames[slices.IndexFunc(r.Frames, func(f frame) bool { return f.Denied > 0 })]
+	expect.Equal(t, "served in the figures and in the curve", [2]int64{r.Figures.Serves, first.Allowed}, [2]int64{1, 1})
 }
 
 func TestAFloodJustAboveTheRateEmptiesTheBucket(t *testing.T) {

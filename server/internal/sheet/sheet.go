@@ -47,6 +47,10 @@ type Reader struct {
 
 	source *source
 	rows   *csv.Reader
+
+	width int // of the header, with the empty cells at its end
+	count int // of the rows so far
+	first struct{ line, width int }
 }
 
 // Open reads UTF-8 text up to its header: the first line that isHeader accepts, once it is split at commas, semicolons,
@@ -61,8 +65,9 @@ func Open(text io.Reader, isHeader func(cells []string) bool) (*Reader, error) {
 			return nil, &Error{len(above) + 1, err}
 		}
 		for _, r.Separator = range ",;\t|" {
-			if cells := r.split(line); isHeader(cells) {
-				r.Header, r.RawHeader = Row{len(above) + 1, cells}, line
+			all := r.split(line)
+			if cells := trim(all); isHeader(cells) {
+				r.Header, r.RawHeader, r.width = Row{len(above) + 1, cells}, line, len(all)
 				r.setTitle(above)
 				r.rows = r.newCSV(lines)
 				return r, nil
@@ -78,7 +83,7 @@ func Open(text io.Reader, isHeader func(cells []string) bool) (*Reader, error) {
 
 func (r *Reader) setTitle(lines []string) {
 	for i, line := range lines {
-		if cells := r.split(line); len(cells) > 0 {
+		if cells := trim(r.split(line)); len(cells) > 0 {
 			r.Title = append(r.Title, Row{i + 1, r.pad(cells)})
 		}
 	}
@@ -98,7 +103,7 @@ func (r *Reader) split(line string) []string {
 	if err != nil {
 		return nil
 	}
-	return trim(cells)
+	return cells
 }
 
 // trim drops the spaces around each cell, and the empty cells at the end.
@@ -126,6 +131,9 @@ func (r *Reader) Read() (Row, error) {
 		r.source.inRow = 0
 		cells, err := r.rows.Read()
 		if errors.Is(err, io.EOF) {
+			if r.count == 1 && r.first.width > r.width { // one row shows no habit: see checkWidth
+				return Row{}, r.tooWide(r.first.line, r.first.width)
+			}
 			return Row{}, io.EOF
 		}
 		if syntax, ok := errors.AsType[*csv.ParseError](err); ok {
@@ -136,16 +144,37 @@ func (r *Reader) Read() (Row, error) {
 			line, _ = r.rows.FieldPos(0)
 		}
 		line += r.Header.Line
+		width := len(cells)
 		switch cells = trim(cells); {
 		case err != nil:
 			return Row{}, &Error{line, err}
 		case len(cells) > len(r.Header.Cells):
-			return Row{}, &Error{line, fmt.Errorf("the row has %d cells, but the header names %d: name each column, "+
-				"and put a cell that contains %q in quotes", len(cells), len(r.Header.Cells), r.Separator)}
+			return Row{}, r.tooWide(line, len(cells))
 		case slices.ContainsFunc(cells, isContent) && !slices.Equal(cells, r.Header.Cells):
-			return Row{line, r.pad(cells)}, nil
+			return Row{line, r.pad(cells)}, r.checkWidth(line, width)
 		}
 	}
+}
+
+// checkWidth rejects a row that is wider than the header, even if its extra cells are empty. A separator within a
+// value, as in "acme,1,200,", has then moved all later values. The exception is a program that ends every row with a
+// separator, so that all rows are equally wide.
+func (r *Reader) checkWidth(line, width int) error {
+	if r.count++; r.count == 1 {
+		r.first.line, r.first.width = line, width
+	}
+	switch {
+	case width > max(r.first.width, r.width):
+		return r.tooWide(line, width)
+	case r.first.width > max(width, r.width):
+		return r.tooWide(r.first.line, r.first.width)
+	}
+	return nil
+}
+
+func (r *Reader) tooWide(line, width int) error {
+	return &Error{line, fmt.Errorf("the row has %d cells, but the header names %d: put a cell that contains %q in "+
+		"quotes, and name or remove each extra cell", width, len(r.Header.Cells), r.Separator)}
 }
 
 func isContent(cell string) bool { return cell != "" && !decoration.MatchString(cell) }

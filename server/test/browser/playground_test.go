@@ -88,8 +88,8 @@ func playgroundFigures(t *testing.T, address string) {
 		scheme string
 	}{{1280, "light"}, {1280, "dark"}, {360, "light"}} {
 		x := open(t, &servedCluster{url: address}, view.width, view.scheme)
-		x.reads("#lasts", "2.5 s")
-		x.reads("#serves", "125")
+		x.reads("#lasts", "2.48 s")
+		x.reads("#serves", "124")
 		x.reads("#recovery", "10 s")
 		x.reads("#retry", "1 s")
 		x.reads("#flag", "--limit api=10/s,burst=100")
@@ -117,7 +117,7 @@ func playgroundFigures(t *testing.T, address string) {
 
 func playgroundByKeyboard(t *testing.T, address string) {
 	x := open(t, &servedCluster{url: address}, 1280, "light")
-	x.reads("#lasts", "2.5 s")
+	x.reads("#lasts", "2.48 s")
 	const controls = `[...document.querySelectorAll("a, button, select, input:not([type=radio]), input:checked")]
 		.filter(e => e.checkVisibility())`
 	for i := range js[int](x, controls+".length") {
@@ -125,7 +125,7 @@ func playgroundByKeyboard(t *testing.T, address string) {
 		x.until(fmt.Sprintf(`%s[%d].matches(":focus-visible")`, controls, i))
 	}
 	x.keys("#burst + input", kb.ArrowRight)
-	x.reads("#serves", "150")
+	x.reads("#serves", "149")
 	x.keys("select", kb.ArrowDown)
 	x.reads("#flag", "--limit api=120/12s,algorithm=fixed_window")
 	x.keys("[value=flood]", kb.ArrowLeft)
@@ -143,6 +143,9 @@ func playgroundByKeyboard(t *testing.T, address string) {
 	again.until(`document.querySelector("[value=pages]").checked`)
 	again.fits()
 	again.reportPicture("playground-pages-360-dark")
+
+	again.run(chromedp.Navigate(address + "?rate=10&burst=1&demand=11"))
+	again.reads("#serves", "1")
 	x.clean()
 }
 
@@ -177,7 +180,7 @@ func playgroundWithBadSettings(t *testing.T, address string) {
 	x.reportPicture("playground-bad-360")
 	x.until(shown("[data-copy]:enabled") + " === 0") // the snippets are not those of the settings
 	x.keys("[value=steady]", " ")
-	x.reads("#lasts", "2.5 s")
+	x.reads("#lasts", "2.48 s")
 	x.until(shown("[data-copy]:enabled") + " === 3")
 	x.keys("#burst-time", kb.End+kb.Backspace)
 	x.says("#mikrotik [role=alert]", "a number with a unit, such as 16s")

@@ -99,6 +99,22 @@ func (b *Baseline) AfterReset() (e Effect) {
 	return e
 }
 
+// Lowers returns a sentence if o would lower the quota of its key, and otherwise "".
+func (b *Baseline) Lowers(o spec.Override) string {
+	if b.key == nil || b.key.applied == nil || o.Block {
+		return ""
+	}
+	limit, quota := b.limit.Current(), spec.QuotaOf(&o)
+	quota.Burst = limit.NewBurst(quota)
+	if o.Plan != "" {
+		quota = limit.Plans[o.Plan]
+	}
+	if after, err := limit.Under(quota); err == nil && allowsLess(&after, b.key.applied) {
+		return "This lowers the key's quota, from " + b.key.Quota + " to " + spec.DescribeQuota(&after) + "."
+	}
+	return ""
+}
+
 // AfterOverride describes the effect of o, which was set for the key or prefix.
 func (b *Baseline) AfterOverride(ctx context.Context, o spec.Override) (e Effect) {
 	if b.limit == nil {

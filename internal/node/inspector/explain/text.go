@@ -233,6 +233,8 @@ func causeText(r *hybrid.Denials) string {
 	switch r.Cause {
 	case hybrid.DeniedByBlock:
 		return ", by a block"
+	case hybrid.DeniedByBan:
+		return ", by a ban"
 	case hybrid.DeniedByParent:
 		return ", by a parent limit"
 	case hybrid.DeniedByFallback:

@@ -58,6 +58,7 @@ func (col *Collector) Top(ctx context.Context, limit string, count int) (inspect
 	for name := range used {
 		top := mergeTop(name, used[name], returned[name], denied[name], count)
 		if l, ok := col.core.Engine.Lookup(name); ok {
+			top.DryRun = l.Current().DryRun
 			markBlocked(l, top.Used)
 			markBlocked(l, top.Denied)
 		}

@@ -60,7 +60,7 @@ type Options struct {
 
 // Summary counts what Read has seen. Lines minus Unreadable minus TooLate is the number of entries.
 type Summary struct {
-	Lines      int64 `json:"lines"` // without empty lines
+	Lines      int64 `json:"lines"` // without empty lines, and with those that syslog has folded
 	Unreadable int64 `json:"unreadable"`
 	// TooLate counts requests that were left out because their time is far from that of the lines around them.
 	TooLate         int64    `json:"too_late"`

@@ -9,6 +9,7 @@ import (
 	"io"
 	"math"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/jatah-io/jatah/server/internal/plaintext"
@@ -32,6 +33,8 @@ type file struct {
 	ended  bool
 
 	unwrapper unwrapper
+	previous  *Entry // of the last line; nil if that was no request
+	repeats   int    // how often previous must still be queued
 
 	readable, invalid int64 // lines
 	first             Line  // the first line with an invalid value, or else the first unreadable line
@@ -109,7 +112,13 @@ func medianTime(entries []*Entry) time.Time {
 
 // fill reads lines until the queue holds a batch and its lookahead.
 func (f *file) fill() error {
-	for !f.ended && len(f.queue) < batch+lookahead {
+	for (!f.ended || f.repeats > 0) && len(f.queue) < batch+lookahead {
+		if f.repeats > 0 {
+			f.repeats--
+			f.parser.summary.Lines++
+			f.queue = append(f.queue, new(*f.previous))
+			continue
+		}
 		line, err := f.readLine()
 		f.ended = errors.Is(err, io.EOF)
 		if err != nil && !f.ended {
@@ -154,10 +163,15 @@ func (f *file) readLine() ([]byte, error) {
 // take counts a line, and queues its entry.
 func (f *file) take(line []byte) {
 	f.line++
+	if match := foldedLine.FindSubmatch(line); match != nil && f.previous != nil {
+		f.repeats, _ = strconv.Atoi(string(match[1]))
+		return
+	}
 	e, err := f.parse(line)
 	if errors.Is(err, errBlank) {
 		return
 	}
+	f.previous = e
 	summary := &f.parser.summary
 	summary.Lines++
 	if err == nil {

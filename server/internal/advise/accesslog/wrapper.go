@@ -7,8 +7,10 @@ import (
 )
 
 const (
-	isoTime = `\d{4}-\d\d-\d\dT\S+`
-	color   = `(?:\x1b\[[\d;]*m)?`
+	isoTime    = `\d{4}-\d\d-\d\dT\S+`
+	color      = `(?:\x1b\[[\d;]*m)?`
+	syslogHost = `(?:<\d+>)?(?:\w{3} +\d+ [\d:.]+|` + isoTime + `) \S+ `
+	syslogTag  = `[\w./-]+(?:\[\d+\])?: +`
 
 	// dockerChunk is the size in bytes at which Docker splits a line.
 	dockerChunk = 16 << 10
@@ -19,11 +21,14 @@ var (
 	criPrefix = regexp.MustCompile(`^` + isoTime + ` (stdout|stderr) ([PF])(?: |$)`)
 	// linePrefix is what other tools put before a line. Several may follow each other.
 	linePrefix = regexp.MustCompile(`^(?:` + strings.Join([]string{
-		`(?:<\d+>)?(?:\w{3} +\d+ [\d:.]+|` + isoTime + `) \S+ [\w./-]+(?:\[\d+\])?: +`, // syslog and journalctl
+		syslogHost + syslogTag,                  // syslog and journalctl
 		isoTime + ` +`,                          // docker logs and kubectl logs, with --timestamps
 		color + `[\w.@-]+ +\| ?` + color + ` *`, // docker compose logs and docker service logs
 		`\[pod/\S+\] `,                          // kubectl logs --prefix
 	}, "|") + `)+`)
+	// foldedLine is how syslog repeats the line before it. It is anchored, so that no client can forge it in a header.
+	foldedLine = regexp.MustCompile(
+		`^` + syslogHost + `(?:` + syslogTag + `)?(?:--- )?(?:last )?message repeated (\d{1,7}) time`)
 )
 
 // unwrapper takes lines out of what collectors of logs put around them. It joins the parts of a long line.

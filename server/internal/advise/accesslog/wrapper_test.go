@@ -43,6 +43,24 @@ func TestAWrappedLineReadsLikeABareOne(t *testing.T) {
 	}
 }
 
+func TestLinesThatSyslogHasFoldedAreCounted(t *testing.T) {
+	const host = "Mar  2 12:00:09 web "
+	const request = `192.0.2.1 - -` + stamp + `"GET / HTTP/1.1" 200 5 "-" "curl/8"`
+	const first, folded = host + "nginx: " + request + "\n", "message repeated 179 times"
+	for log, want := range map[string]int{
+		first + host + "nginx: " + folded + ": [ " + request + "]\n" + first:     181,
+		first + host + "nginx: " + folded + ": [ " + request[:20] + "]":          180,
+		first + host + "last " + folded:                                          180,
+		first + host + "cron: done\n" + host + "cron: " + folded + ": [ done]":   1,
+		first + strings.Replace(first, "curl/8", host+"nginx: "+folded+": [", 1): 2, // a client's header
+	} {
+		got, s, err := readAll(t, Options{}, log)
+		if err != nil || len(got) != want || s.Lines-s.Unreadable != int64(want) {
+			t.Errorf("%q: got %d requests, %+v, %v, want %d", log, len(got), s, err, want)
+		}
+	}
+}
+
 func TestACustomFormatMayDescribeTheLineOrItsWrapper(t *testing.T) {
 	for _, format := range []string{
 		`^(?P<time>\d+) (?P<address>\S+)`, `^\S+ stdout F (?P<time>\d+) (?P<address>\S+)`,

@@ -1,5 +1,5 @@
 // The page follows one stream of frames. It fetches keys and the history of the selected limit separately.
-import { put, count, rate, moment } from "/dashboard/format.js";
+import { put, count, rate, moment, inlineLimits } from "/dashboard/format.js";
 import { Stream, get, getLimit, setToken, hasToken, ApiError } from "/dashboard/stream.js";
 import { Chart } from "/dashboard/chart.js";
 import { tiles, members, Events, notices, withoutNode } from "/dashboard/views.js";
@@ -14,7 +14,7 @@ const $ = (id) => document.getElementById(id);
 
 // view is what the user chose. page.limit is the limit in the detail: the chosen one, or else the one that denies most.
 let view = {};
-const page = { limit: "", known: false, frame: null, top: undefined, quiet: 0, dryRuns: new Set() };
+const page = { limit: "", known: false, frame: null, top: undefined, quiet: 0 };
 
 const traffic = new Chart($("traffic"), $("traffic-legend"), 250);
 const detail = new Chart($("detail-chart"), $("detail-legend"), 130);
@@ -141,7 +141,7 @@ function show(f) {
 	page.frame = f;
 	page.updated = Date.now();
 	if ($("link").dataset.state !== "live") link("live", "");
-	const names = f.limits.map((l) => l.name);
+	const names = f.limits.map((l) => l.name).filter((name) => name !== inlineLimits);
 	const known = f.limits.filter((l) => l.known).map((l) => l.name);
 	explanation.offer(names, [...known.filter((name) => name === page.limit), ...known]);
 	overrides.offer(names);
@@ -161,10 +161,6 @@ function show(f) {
 	members(f);
 	events.add(f.events);
 	traffic.add(f.time, f.now.allowed, f.now.denied);
-	for (const l of f.limits) {
-		if (l.dry_run) page.dryRuns.add(l.name);
-		else page.dryRuns.delete(l.name);
-	}
 	fetchDenials();
 	const l = showLimits(f);
 	if (f.events.length) {
@@ -295,7 +291,7 @@ async function fetchDenials() {
 function showDenials() {
 	if (!topOfAll) return;
 	const limits = topOfAll.limits.map((l) => (l.limit === page.top?.limit ? page.top : l));
-	const enforced = limits.filter((l) => !page.dryRuns.has(l.limit));
+	const enforced = limits.filter((l) => !l.dry_run);
 	denials(enforced, go);
 	put($("denials-note"), coverage({ ...topOfAll, limits }));
 }

@@ -148,8 +148,22 @@ export class ChangeForm {
 			about: `The key gets ${e.quota} now.${staysBlocked}` + covers(e.key) + replaces(e.override, e.key),
 			fields: names,
 			span: limit.calendar ? "window" : "24h",
-			run: () => send("PUT", "/v1/overrides", { limit: e.limit, key: e.key, ...entered() }),
+			run: () => this.sendRaise({ limit: e.limit, key: e.key, ...entered() }),
 		});
+	}
+
+	// sendRaise asks before it lowers a quota. That is easy to do by mistake, because a rate that is left out falls back
+	// to the limit's own. The user confirms by sending the same values again.
+	async sendRaise(body) {
+		const { task } = this;
+		const values = JSON.stringify(body);
+		try {
+			return await send("PUT", "/v1/overrides", body, { "Jatah-Raise-Only": values !== task.lowering });
+		} catch (err) {
+			if (err.status !== 412) throw err;
+			task.lowering = values;
+			throw new ApiError(412, `${err.message} Nothing was changed. To lower it, press Raise again.`);
+		}
 	}
 
 	reset(e, back) {

@@ -1,6 +1,6 @@
 // The dialog that explains a key. The node writes the sentences, so the command line shows the same ones.
 import { el, put, toggle, focusIsLost, momentUTC, visible, options, rows } from "/dashboard/format.js";
-import { keyText, readKey, partsOf } from "/dashboard/format.js";
+import { keyText, readKey, partsOf, inlineLimits, isInline } from "/dashboard/format.js";
 import { get, query, reason } from "/dashboard/stream.js";
 import { addressOf } from "/dashboard/address.js";
 
@@ -34,6 +34,7 @@ const chips = { allowed: ["allowed now", "ok"], denied: ["denied now", "warn"], 
 
 // verdict returns the words and the colour for the node's verdict.
 function verdict(e) {
+	if (e.idle) return ["not in use", "off"];
 	return e.dry_run && !e.blocked ? ["dry run", "off"] : chips[e.verdict] || ["unknown", "off"];
 }
 
@@ -183,10 +184,13 @@ export class Explanation {
 		if (limit) return answer;
 		let wanted = answer.explanations.length ? [] : this.likely;
 		if (this.names.includes(from)) wanted = [from];
+		else if (from === inlineLimits) wanted = []; // The node has found the key under each that it knows.
 		const hasCard = (name) => answer.explanations.some((e) => e.limit === name && isOwn(e, key));
 		const under = async (name) => (await get("/v1/explain?" + query({ key, limit: name }), signal)).explanations;
 		const more = await Promise.all(wanted.filter((name) => !hasCard(name)).map(under));
-		return { ...answer, explanations: [...answer.explanations, ...more.flat().filter((e) => isOwn(e, key))] };
+		const added = more.flat().filter((e) => isOwn(e, key));
+		for (const e of added) e.idle = !e.in_use && e.verdict === "allowed";
+		return { ...answer, explanations: [...answer.explanations, ...added] };
 	}
 
 	// draw puts the cards that deny first, unless that would move a button away from the pointer. Otherwise each card
@@ -246,6 +250,10 @@ export class Explanation {
 			buttons.append(button);
 		}
 		card.append(title, el("p", "verdict"), el("div", "gauges"), el("ul"), buttons);
+		if (isInline(limit)) {
+			for (const button of buttons.querySelectorAll(".block, .raise")) button.hidden = true;
+			card.append(el("p", "note for-admin", "An inline limit has no blocks or overrides. Define it by name for those."));
+		}
 		return card;
 	}
 }

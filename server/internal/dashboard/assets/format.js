@@ -153,3 +153,9 @@ export function rows(parent, items, keyOf, make, update) {
 	}
 	for (const gone of have.values()) gone.remove();
 }
+
+// inlineLimits is the name under which the statistics sum up all limits that requests define. It is no limit itself.
+export const inlineLimits = "(inline)";
+
+// isInline reports whether a limit is written as its definition, such as "2/h", which no name can look like.
+export const isInline = (limit) => /[,=]|^[\d.]+\//.test(limit);

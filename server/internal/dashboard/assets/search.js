@@ -1,5 +1,5 @@
 // The search for keys within the limit on show.
-import { el, put } from "/dashboard/format.js";
+import { el, put, inlineLimits } from "/dashboard/format.js";
 import { get, query, reason } from "/dashboard/stream.js";
 import { gauges, keyLink } from "/dashboard/explain.js";
 
@@ -29,6 +29,7 @@ export class KeySearch {
 	constructor() {
 		$("contains-form").addEventListener("submit", (e) => {
 			e.preventDefault();
+			if (!$("inline-limit").disabled) this.limit = $("inline-limit").value.trim();
 			this.contains = $("key-text").value.trim();
 			this.above = $("above").value;
 			this.find("");
@@ -39,9 +40,11 @@ export class KeySearch {
 		});
 	}
 
-	// begin forgets what was found, and makes the next search look in another limit.
+	// begin forgets what was found, and makes the next search look in another limit. Keys are listed for one limit at
+	// a time, so the user must say which of the inline limits is meant.
 	begin(limit) {
 		this.limit = limit;
+		$("inline-limit").hidden = $("inline-limit").disabled = limit !== inlineLimits;
 		this.clear("");
 	}
 

@@ -39,7 +39,8 @@ async function call(path, request) {
 	// fetch rejects such a header with the same error as a node that is down.
 	const stray = token.match(/[^ -~]/u);
 	if (stray) throw new ApiError(401, `It contains ${visible(stray[0])}, which no token has. Copy it again.`);
-	const headers = token ? { Authorization: "Bearer " + token } : {};
+	const headers = { ...request.headers };
+	if (token) headers.Authorization = "Bearer " + token;
 	if (request.body) headers["Content-Type"] = "application/json";
 	const r = await fetch(path, { ...request, headers, cache: "no-store", credentials: "same-origin" });
 	if (r.ok) return r;
@@ -54,8 +55,8 @@ export async function get(path, signal) {
 }
 
 // send makes a change, and returns the node's response. It gives up after 30 seconds, because the form waits for it.
-export async function send(method, path, body) {
-	const r = await call(path, { method, body: JSON.stringify(body), signal: AbortSignal.timeout(30000) });
+export async function send(method, path, body, headers) {
+	const r = await call(path, { method, headers, body: JSON.stringify(body), signal: AbortSignal.timeout(30000) });
 	return r.status === 204 ? {} : r.json();
 }
 
