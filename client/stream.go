@@ -59,7 +59,7 @@ func (c *Client) dialStream(at int) *batchStream {
 		s.in = bufio.NewReaderSize(s.body, 16<<10)
 		_ = s.conn.SetDeadline(time.Now().Add(c.timeout))
 		if hello, err := s.read(); err == nil && json.Unmarshal(hello, &s.placement) == nil {
-			time.AfterFunc(streamLifetime+2*c.timeout, s.close) // no batch can be on it then
+			time.AfterFunc(streamLifetime+(1+correctionFactor)*c.timeout, s.close) // no batch can be on it then
 			return s
 		}
 	}

@@ -31,7 +31,7 @@ type streamPool struct {
 }
 
 // send sends a batch on a stream, and sets the results of its takes. It returns false if the node has not acted on
-// the batch. A zero deadline means Config.Timeout from now.
+// the batch. A zero deadline means the timeout of one attempt.
 func (p *streamPool) send(ctx context.Context, deadline time.Time, takes []*take) bool {
 	now := time.Now()
 	s := p.get(now)
@@ -39,7 +39,7 @@ func (p *streamPool) send(ctx context.Context, deadline time.Time, takes []*take
 		return false
 	}
 	if deadline.IsZero() {
-		deadline = now.Add(p.c.timeout)
+		deadline = now.Add(takes[0].call.attemptTimeout)
 	}
 	whole := attempt{at: p.at, resp: Response{Addr: p.c.redacted[p.at]}}
 	whole.resp.Body, whole.err = s.exchange(ctx, deadline, takes)

@@ -3,18 +3,21 @@ package client
 import (
 	"context"
 	"errors"
+	"net/http"
 	"time"
 
 	"github.com/tidwall/gjson"
 
 	"github.com/jatah-io/jatah/internal/lib/errtext"
+	"github.com/jatah-io/jatah/internal/web"
 )
 
 var errHugeTake = errtext.Errorf("%w: the take is larger than 256 KiB; shorten its key or its names", ErrInvalid)
 
-// A take is an item of a batch, from its call to its result. Takes are reused, because their allocations and timers
-// would cost as much as all the rest.
+// A take is an item of a batch, from its call to its result. It may also be a refund, a charge or a peek. Takes are
+// reused, because their allocations and timers would cost as much as all the rest.
 type take struct {
+	call     *call // has its batcher, and the timeouts of its batch
 	body     []byte
 	headers  bool // the caller needs the headers of a decision, and not only those of an error
 	limit    string
@@ -43,15 +46,12 @@ func (c *Client) newTake() *take {
 // take sends a take with its retries, within Config.Timeout. It passes the further fields of the decision to other,
 // which may be nil.
 func (c *Client) take(ctx context.Context, t *take, other func(name string, value gjson.Result)) (d Decision) {
-	if len(emptyBatch)+len(t.body) > maxBatchBytes {
-		return Decision{Err: errHugeTake}
-	}
-	t.deadline = time.Now().Add(c.timeout)
+	t.call, t.deadline = &c.takeCall, time.Now().Add(c.timeout)
 	a := c.tryTake(ctx, t)
 	if a.err != nil { // a context for the deadline is dear, so only retries get one
 		ctx, cancel := context.WithDeadline(ctx, t.deadline)
 		defer cancel()
-		a = c.retryCall(ctx, &call{}, a, func(int) attempt { return c.tryTake(ctx, t) })
+		a = c.retryCall(ctx, t.call, a, func(int) attempt { return c.tryTake(ctx, t) })
 	}
 	if a.err != nil {
 		return Decision{Err: a.err} // a sender may still have t, so it is not used again
@@ -67,9 +67,41 @@ func (c *Client) take(ctx context.Context, t *take, other func(name string, valu
 	if asksOwner {
 		c.routed.add(t.limit, d.Limit)
 	}
+	c.reuse(t)
+	return d
+}
+
+// reuse keeps a take that has got its result.
+func (c *Client) reuse(t *take) {
 	*t = take{body: t.body[:0], timer: t.timer, answered: t.answered}
 	c.takes.Put(t)
-	return d
+}
+
+// try is [Client.tryNodes] for a refund, a charge or a peek. Its batch is only a shortcut: the call gets a request of
+// its own until a node has offered batches, and whenever the batch has certainly not applied it.
+func (b *batcher) try(ctx context.Context, k *call, at int) attempt {
+	if b.offered.Load() {
+		t := b.c.newTake()
+		t.call, t.body, t.deadline = k, append(t.body, k.item...), time.Now().Add(k.attemptTimeout)
+		a := b.submit(ctx, t)
+		p, isProblem := errors.AsType[*Problem](a.err)
+		notAccepted := isProblem && a.outcome == done && p.Status < http.StatusInternalServerError
+		switch {
+		case a.outcome == unsent, notAccepted, errors.Is(a.err, errQueueFull):
+		case a.err == nil:
+			b.c.reuse(t)
+			a.resp.Body = []byte(a.item)
+			return a
+		case isProblem && a.outcome == unknown && k.idempotent:
+			b.c.failOver(a.at) // another node may reach the owner
+			return a
+		default:
+			return a
+		}
+	}
+	a := b.c.tryNodes(ctx, k, at)
+	b.offered.Store(a.resp.Header.Get(web.BatchedHeader) == "true")
+	return a
 }
 
 // tryTake is [Client.tryNodes] for a take. It goes to the key's owner if that saves a hop, and otherwise to the current

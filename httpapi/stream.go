@@ -58,7 +58,7 @@ func (h *Handler) serveFrame(stream *httpserver.Stream, r *http.Request, frame i
 	s := h.batches.get()
 	defer h.batches.put(s)
 	s.out = web.BeginFrame(s.out)
-	if s.read(r.Context(), frame) != nil || h.decideBatch(r.Context(), s, true) != nil {
+	if s.read(r.Context(), frame) != nil || h.decideBatch(r, s, true) != nil {
 		return false
 	}
 	stream.Write(web.EndFrame(s.out))

@@ -50,7 +50,7 @@ func (s *scene) takeAndRefund(takes ...op) {
 	s.want(op{Op: "take_and_refund", Takes: takes}, "allowed")
 }
 
-// A refund returns what its take has paid: all if it was admitted, and nothing if it or another of its takes was denied.
+// A refund returns what its take has paid: all if it was admitted, and nothing if any take of its call was denied.
 func refundsOfTakes(s *scene) {
 	s.want(s.op("take", "api", 60), "allowed")
 	for _, takes := range [][]op{

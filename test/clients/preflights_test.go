@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -136,7 +134,7 @@ func paidPreflight(s *scene) {
 // answer that shows no sign of CORS, as when a proxy adds the headers, counts under that plan, also in an outage.
 func customersPreflights(s *scene) {
 	s.eachFramework(func(framework, _ string) {
-		node := httptest.NewServer(httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.cluster.http[0]}))
+		node := httptest.NewServer(s.forwarder())
 		defer node.Close()
 		s.connect(op{Addrs: []string{node.URL}})
 		app := s.app(framework, layer{Limit: "paid", Functions: map[string]any{"plan": "pro"}})

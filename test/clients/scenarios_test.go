@@ -55,6 +55,10 @@ var scenarios = []scenario{
 	{name: "host's network", run: hostNetwork},
 	{name: "CommonJS", run: commonJS, only: []string{"node"}},
 
+	// batched_test.go
+	{name: "concurrent calls", run: concurrentCalls},
+	{name: "failing batches", run: failingBatches, unreleased: true},
+
 	// streams_test.go
 	{name: "streams", run: streams},
 	{name: "dropped upgrade", run: droppedUpgrade},

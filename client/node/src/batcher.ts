@@ -2,13 +2,27 @@ import type { Reply } from "./decision.js";
 import { InvalidError } from "./errors.js";
 import { type Body, classify, type Failure } from "./outcome.js";
 import { defer } from "./timers.js";
-import type { Call, Transport } from "./transport.js";
+import { type Call, SLOTS, type Transport } from "./transport.js";
 
-const MAX_IN_FLIGHT = 4;
 const MAX_TAKES = 256;
 // A UTF-16 unit takes at most 3 bytes, so this keeps a body with its envelope below 256 KiB.
 const MAX_CHARS = 85_000;
 const MAX_QUEUED = 10_000;
+
+/** A kind of call. Each has its own batches, so that no take waits for the owners of other calls. */
+export interface Kind extends Pick<Call, "corrects" | "repeatable"> {
+  list: "takes" | "refunds" | "charges" | "peeks";
+  /**
+   * The most batches in flight. A stalled node holds corrections long after the client has left it, and later ones must
+   * not wait behind those.
+   */
+  inFlight: number;
+}
+
+export const TAKES: Kind = { list: "takes", inFlight: 4 };
+export const REFUNDS: Kind = { list: "refunds", inFlight: SLOTS, corrects: true };
+export const CHARGES: Kind = { list: "charges", inFlight: SLOTS, corrects: true };
+export const PEEKS: Kind = { list: "peeks", inFlight: SLOTS, repeatable: true };
 
 interface Pending {
   json: string;
@@ -33,17 +47,36 @@ export class Batcher {
   readonly #queue: Pending[] = [];
   #inFlight = 0;
   #flushScheduled = false;
+  readonly #kind: Kind;
+  /** The last response to a call of this kind has offered batches. Takes need no offer. */
+  #offered = false;
 
-  constructor(transport: Transport) {
+  constructor(transport: Transport, kind = TAKES) {
     this.#transport = transport;
+    this.#kind = kind;
+  }
+
+  /**
+   * Makes a refund, a charge or a peek. Its batch is only a shortcut: the call gets the request that alone describes
+   * until a node has offered batches, and if a node rejects it there, as one of the previous release does.
+   */
+  async call(json: string, alone: () => Call): Promise<Reply> {
+    if (this.#offered && this.#transport.sharesIO && this.#queue.length < MAX_QUEUED) {
+      try {
+        return await this.take(json);
+      } catch (error) {
+        if (!(error instanceof InvalidError)) throw error;
+      }
+    }
+    return this.#transport.send({ ...this.#kind, ...alone(), offers: (batches) => (this.#offered = batches) });
   }
 
   /** Decides a take, which must be valid JSON. */
   take(json: string): Promise<Reply> {
     const transport = this.#transport;
     return new Promise((resolve, reject) => {
-      const take = { json, deadline: transport.clock.now() + transport.timeoutMs, resolve, reject };
-      if (!transport.sharesIO) return void new Batch(transport, [take]).send();
+      const take = { json, deadline: transport.clock.now() + transport.timeoutOf(this.#kind), resolve, reject };
+      if (!transport.sharesIO) return void new Batch(transport, this.#kind, [take]).send();
       if (this.#queue.length >= MAX_QUEUED) {
         const message = `${MAX_QUEUED} takes are already queued`;
         return reject(transport.unavailable({ outcome: "unsent", message, mustDeny: true }));
@@ -58,12 +91,12 @@ export class Batcher {
     const transport = this.#transport;
     return new Promise((resolve, reject) => {
       const take = { json, deadline: transport.clock.now() + transport.timeoutMs, resolve, reject };
-      void new Batch(transport, [take]).send({ background: true });
+      void new Batch(transport, this.#kind, [take]).send({ background: true });
     });
   }
 
   #scheduleFlush(): void {
-    if (this.#flushScheduled || this.#inFlight >= MAX_IN_FLIGHT || this.#queue.length === 0) return;
+    if (this.#flushScheduled || this.#inFlight >= this.#kind.inFlight || this.#queue.length === 0) return;
     this.#flushScheduled = true;
     defer(() => {
       this.#flushScheduled = false;
@@ -72,13 +105,13 @@ export class Batcher {
   }
 
   #flush(): void {
-    const { clock, timeoutMs } = this.#transport;
-    for (const take of removeExpired(this.#queue, clock.tick() + timeoutMs / 2)) {
+    const { clock } = this.#transport;
+    for (const take of removeExpired(this.#queue, clock.tick() + this.#transport.timeoutOf(this.#kind) / 2)) {
       take.reject(this.#transport.unavailable({ outcome: "unsent", message: "timed out in the client's queue" }));
     }
-    while (this.#queue.length > 0 && this.#inFlight < MAX_IN_FLIGHT) {
+    while (this.#queue.length > 0 && this.#inFlight < this.#kind.inFlight) {
       this.#inFlight++;
-      void new Batch(this.#transport, this.#nextTakes()).send().then(() => {
+      void new Batch(this.#transport, this.#kind, this.#nextTakes()).send().then(() => {
         this.#inFlight--;
         this.#scheduleFlush();
       });
@@ -101,13 +134,15 @@ export class Batcher {
 /** One call of /v1/batch. Its takes are sent again only if they certainly were not applied. */
 class Batch {
   readonly #transport: Transport;
+  readonly #kind: Kind;
   readonly #deadline: number;
   /** The takes of the current attempt. */
   #takes: Pending[];
   #cancelAlarm?: () => void;
 
-  constructor(transport: Transport, takes: Pending[]) {
+  constructor(transport: Transport, kind: Kind, takes: Pending[]) {
     this.#transport = transport;
+    this.#kind = kind;
     this.#takes = takes;
     this.#deadline = takes.at(-1)?.deadline ?? 0;
   }
@@ -115,6 +150,7 @@ class Batch {
   /** Settles every take, and never fails. */
   async send({ background = false } = {}): Promise<void> {
     const call: Call = {
+      ...this.#kind,
       path: "/v1/batch",
       body: this.#body(),
       background,
@@ -137,7 +173,7 @@ class Batch {
   }
 
   #body(): string {
-    return `{"headers":true,"takes":[${this.#takes.map((take) => take.json).join(",")}]}`;
+    return `{"headers":true,"${this.#kind.list}":[${this.#takes.map((take) => take.json).join(",")}]}`;
   }
 
   /** Fails the takes that have spent part of their time in the queue, while the request goes on for the others. */
@@ -147,7 +183,8 @@ class Batch {
     if (!first || first.deadline + clock.stepMs >= this.#deadline) return;
     this.#cancelAlarm = clock.alarm(first.deadline, () => {
       const rest = [...takes];
-      const error = this.#transport.unavailable({ outcome: "unknown", message: "no response in time" });
+      const outcome = this.#kind.repeatable ? "unsent" : "unknown";
+      const error = this.#transport.unavailable({ outcome, message: "no response in time" });
       for (const take of removeExpired(rest, clock.now())) take.reject(error);
       this.#expireEarly(rest);
     });
@@ -161,20 +198,26 @@ class Batch {
     let retry: Failure | undefined;
     this.#takes = this.#takes.filter((take, i) => {
       const result = results[i];
-      if (typeof result?.allowed === "boolean") {
+      if (typeof result?.allowed === "boolean" || (result && this.#kind === PEEKS && "remaining" in result)) {
         take.resolve(result);
         return false;
       }
       const failure = classify(result?.error ?? {}, undefined);
       if (failure instanceof InvalidError) take.reject(failure);
-      else if (failure.outcome !== "unsent") take.reject(this.#transport.unavailable(failure));
+      else if (!this.#retries(failure)) take.reject(this.#transport.unavailable(failure));
       else {
-        retry = { ...failure, lastRound: true }; // a pause would hold up the takes of other keys in the queue
+        retry = { ...failure, lastRound: this.#kind === TAKES }; // a pause would hold up the takes in the queue
         return true;
       }
       return false;
     });
     return retry;
+  }
+
+  /** Reports whether an item that has failed is sent again. */
+  #retries({ outcome }: Failure): boolean {
+    if (outcome === "unknown") return this.#kind.repeatable === true;
+    return outcome === "unsent" || this.#kind !== TAKES;
   }
 }
 

@@ -1,8 +1,8 @@
-import { Batcher } from "./batcher.js";
+import { Batcher, CHARGES, PEEKS, REFUNDS } from "./batcher.js";
 import { type Decision, type Decisions, type Reply, type State, toResult } from "./decision.js";
 import { InvalidError } from "./errors.js";
 import type { Network } from "./network.js";
-import { type Call, type Config, Transport } from "./transport.js";
+import { type Config, Transport } from "./transport.js";
 import { checkOptions, type Key, takeBody, type Usage } from "./validate.js";
 import { Waiters } from "./waiters.js";
 
@@ -44,11 +44,17 @@ const USAGE = ["cost", "plan", "quota"];
 export class BaseClient {
   readonly #transport: Transport;
   readonly #batcher: Batcher;
+  readonly #others: Record<"refund" | "charge" | "peek", Batcher>;
   readonly #waiters: Waiters;
 
   protected constructor(config: Config, network: Network) {
     this.#transport = new Transport(config, network);
     this.#batcher = new Batcher(this.#transport);
+    this.#others = {
+      refund: new Batcher(this.#transport, REFUNDS),
+      charge: new Batcher(this.#transport, CHARGES),
+      peek: new Batcher(this.#transport, PEEKS),
+    };
     this.#waiters = new Waiters(this.#transport);
   }
 
@@ -77,7 +83,7 @@ export class BaseClient {
     checkOptions("takeAll", options, []);
     for (const take of takes) checkOptions("a take of takeAll", take, ["limit", "key", ...USAGE]);
     const body = JSON.stringify({ takes: takes.map((take) => takeBody(take.limit, take.key, take)) });
-    const all = await this.#send<Decisions>({ path: "/v1/take-all", body });
+    const all = toResult<Decisions>(await this.#transport.send({ path: "/v1/take-all", body }));
     if (!all.allowed) for (const result of all.results) result.rolledBack = true;
     return all;
   }
@@ -112,21 +118,23 @@ export class BaseClient {
     return this.#correct("charge", takeBody(limit, key, options));
   }
 
-  #correct(name: "refund" | "charge", body: object): Promise<Decision> {
-    return this.#send({ path: `/v1/${name}`, body: JSON.stringify(body), corrects: true });
+  async #correct(name: "refund" | "charge", fields: object): Promise<Decision> {
+    const body = JSON.stringify(fields);
+    return toResult(await this.#others[name].call(body, () => ({ path: `/v1/${name}`, body })));
   }
 
   /** Reads a key without charging it. */
   async peek(limit: string, key: Key, options: Pick<Usage, "plan" | "quota"> = {}): Promise<State> {
     checkOptions("peek", options, ["plan", "quota"]);
-    const query = new URLSearchParams();
-    for (const [name, values] of Object.entries(takeBody(limit, key, options))) {
-      for (const value of [values].flat()) query.append(name, String(value));
-    }
-    return this.#send({ path: `/v1/peek?${query}` });
+    const body = takeBody(limit, key, options);
+    return toResult(await this.#others.peek.call(JSON.stringify(body), () => ({ path: `/v1/peek?${queryOf(body)}` })));
   }
+}
 
-  async #send<T>(call: Call): Promise<T> {
-    return toResult(await this.#transport.send(call));
+function queryOf(fields: object): URLSearchParams {
+  const query = new URLSearchParams();
+  for (const [name, values] of Object.entries(fields)) {
+    for (const value of [values].flat()) query.append(name, String(value));
   }
+  return query;
 }

@@ -25,6 +25,10 @@ export interface Call {
   body?: string;
   /** The call is a refund or a charge, so it gets enough time to outlast a failover. */
   corrects?: boolean;
+  /** Sending the call twice does no harm. Any other call counts each time that a node receives it. */
+  repeatable?: boolean;
+  /** Is told whether a response offers batches for such calls. */
+  offers?(batches: boolean): void;
   /** Nobody waits for the call, so it does not keep the process alive. */
   background?: boolean;
   /** Is set for a batch, which needs no slot because the batcher bounds its own requests. */
@@ -52,7 +56,7 @@ const LEAVE_INTERVAL_MS = 60_000;
 const OUTAGE_TIMEOUTS = 10;
 const MAX_ROUNDS = 4;
 // Each call outside a batch needs a connection of its own. Opening thousands takes so long that all of them time out.
-const SLOTS = 64;
+export const SLOTS = 64;
 const MAX_QUEUED = 10_000;
 const HEADER_VALUE = /^[\x20-\x7e]+$/;
 
@@ -97,11 +101,16 @@ export class Transport {
     this.#current = Math.floor(Math.random() * addresses.length);
   }
 
+  /** Returns the milliseconds that a call may take. */
+  timeoutOf({ corrects }: Pick<Call, "corrects">): number {
+    return this.timeoutMs * (corrects ? 10 : 1);
+  }
+
   /** Tries the nodes in rounds, until one gives a result. It fails with InvalidError or UnavailableError. */
   async send(call: Call): Promise<Reply> {
     const { clock, timeoutMs } = this;
-    const deadline = call.batch?.deadline ?? clock.now() + timeoutMs * (call.corrects ? 10 : 1);
-    const repeatable = isRepeatable(call);
+    const deadline = call.batch?.deadline ?? clock.now() + this.timeoutOf(call);
+    const { repeatable } = call;
     const failures: Failure[] = [];
 
     for (let round = 1; ; round++) {
@@ -165,7 +174,7 @@ export class Transport {
   }
 
   #giveUp(call: Call, failures: Failure[]): UnavailableError {
-    const uncertain = !isRepeatable(call) && failures.some((failure) => failure.outcome === "unknown");
+    const uncertain = !call.repeatable && failures.some((failure) => failure.outcome === "unknown");
     const error = this.unavailable({
       message: "no time was left for the call",
       ...failures.at(-1),
@@ -276,14 +285,10 @@ export class Transport {
       return failure;
     }
     if (!leave) address.failedAt = -Infinity;
+    call.offers?.(headers["jatah-batched"] === "true");
     if (call.batch) return call.batch.read(body) ?? { outcome: "done", reply: body };
     return { outcome: "done", reply: { ...body, headers: rateLimitHeaders(response) } };
   }
-}
-
-/** Reports whether sending the call twice does no harm. A POST counts each time that a node receives it. */
-function isRepeatable(call: Call): boolean {
-  return call.body === undefined;
 }
 
 function baseURL(address: string): string {

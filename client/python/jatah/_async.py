@@ -2,12 +2,14 @@ import asyncio
 import os
 import ssl
 from collections.abc import Awaitable, Iterable
+from typing import Any
 
 from . import _batch, _calls, _waiting
 from . import _wire as wire
 from ._async_batcher import Batcher
 from ._cluster import Cluster, Steps, T
 from ._event_loop import Scheduler
+from ._kinds import CHARGE, PEEK, REFUND, TAKE, Kind, R
 from ._types import Decision, Key, Quota, Result, State, Take
 
 
@@ -20,7 +22,9 @@ class LoopState:
         self.scheduler = Scheduler(cluster.timeout)
         self.transport = Transport(cluster, self.scheduler)
         self.calls = _calls.Calls(cluster, self.scheduler.clock)
-        self.batcher = Batcher(cluster, self.scheduler, self.transport.run)
+        self.batcher = Batcher(cluster, self.scheduler, TAKE, self.transport.run)
+        kinds: list[Kind[Any]] = [REFUND, CHARGE, PEEK]
+        self._batchers = {kind: Batcher(cluster, self.scheduler, kind, self.transport.run) for kind in kinds}
         self.probes: set[asyncio.Task[None]] = set()
         self.waiting = _waiting.WaitQueues()
 
@@ -29,6 +33,13 @@ class LoopState:
 
     async def post(self, op: str, body: wire.JSON) -> _calls.Answer:
         return await asyncio.shield(self.start(self.calls.post(op, body)))
+
+    def call(self, kind: Kind[R], body: wire.JSON) -> Awaitable[R]:
+        """Make a refund, a charge or a peek, in a batch if the nodes have offered that."""
+        batcher: Batcher[R] = self._batchers[kind]
+        if self.calls.cluster.batched.get(kind.op) and not batcher.is_full():
+            return batcher.take(wire.dump(body))
+        return asyncio.shield(self.start(self.calls.alone(kind, body)))
 
     async def _run(self, steps: Steps[T]) -> T:
         await asyncio.sleep(0)  # a loop that was blocked first notices the connections that were closed meanwhile
@@ -100,18 +111,17 @@ class AsyncClient:
     ) -> Decision:
         """Return tokens. With the take's decision as `taken`, only what it has paid returns, and to no later window."""
         body = _calls.refund(wire.take(limit, key, cost, plan, quota), taken)
-        return body if isinstance(body, Decision) else wire.decision(*await self._state().post("refund", body))
+        return body if isinstance(body, Decision) else await self._state().call(REFUND, body)
 
     async def charge(
         self, limit: str, key: Key, cost: int = 1, *, plan: str = "", quota: Quota | None = None
     ) -> Decision:
         """Charge for work that is done, even if that puts the key into debt."""
-        return wire.decision(*await self._state().post("charge", wire.take(limit, key, cost, plan, quota)))
+        return await self._state().call(CHARGE, wire.take(limit, key, cost, plan, quota))
 
     async def peek(self, limit: str, key: Key, *, plan: str = "", quota: Quota | None = None) -> State:
         """Read a key without charging it."""
-        state = self._state()
-        return await asyncio.shield(state.start(state.calls.peek(wire.subject(limit, key, plan, quota))))
+        return await self._state().call(PEEK, wire.subject(limit, key, plan, quota))
 
     async def aclose(self) -> None:
         """Finish the calls of this event loop, such as charges after a hang-up, and close its connections."""

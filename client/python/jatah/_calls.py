@@ -1,4 +1,4 @@
-"""The calls that are not batched, as steps that either client performs."""
+"""The calls that have a request of their own, as steps that either client performs."""
 
 import math
 from collections.abc import Iterable, Mapping
@@ -8,10 +8,9 @@ from urllib.parse import urlencode
 from . import _wire as wire
 from ._clock import Clock
 from ._cluster import Call, Cluster, Steps
+from ._kinds import Kind, R
 from ._monotonic import monotonic
-from ._types import Decision, InvalidError, State, Take
-
-CORRECTIONS = ("refund", "charge")  # these must outlast a failover, or usage would be lost
+from ._types import Decision, InvalidError, Take
 
 Answer = tuple[wire.JSON, Mapping[str, str]]
 
@@ -42,21 +41,21 @@ class Calls:
 
     def post(self, op: str, body: wire.JSON, seconds: float = math.inf) -> Steps[Answer]:
         """Call /v1/`op`, for the client's timeout or `seconds`, whichever is shorter."""
-        corrects = op in CORRECTIONS
-        seconds = min(seconds, self.cluster.timeout * (10 if corrects else 1))
-        call = Call(f"/v1/{op}", wire.dump(body), self._clock.now() + seconds, persistent=corrects)
+        call = Call(f"/v1/{op}", wire.dump(body), self._clock.now() + min(seconds, self.cluster.timeout))
+        return (yield from self.cluster.send(call, self._clock))
+
+    def alone(self, kind: Kind[R], body: wire.JSON, end: float = math.inf) -> Steps[R]:
+        """Make a refund, a charge or a peek in a request of its own, and note whether the node offers batches."""
+        end = min(end, self._clock.now() + self.cluster.timeout * kind.timeouts)
+        if kind.repeatable:
+            call = Call(f"/v1/{kind.op}?" + urlencode(body, doseq=True), None, end, repeatable=True)
+        else:
+            call = Call(f"/v1/{kind.op}", wire.dump(body), end, persistent=True)
         try:
-            return (yield from self.cluster.send(call, self._clock))
+            answer, headers = yield from self.cluster.send(call, self._clock)
         except InvalidError as error:
             if error.field != "unpaid":
                 raise
-            return {"allowed": True}, {}  # a node of the previous release lacks that field
-
-    def peek(self, subject: wire.JSON) -> Steps[State]:
-        end = self._clock.now() + self.cluster.timeout
-        call = Call("/v1/peek?" + urlencode(subject, doseq=True), None, end)
-        body, _ = yield from self.cluster.send(call, self._clock)
-        return State(
-            body["remaining"], body.get("burst", 0), body.get("spent", 0), body.get("held", 0),
-            wire.seconds(body, "retry_after_ms"), wire.seconds(body, "reset_after_ms"),
-        )
+            answer, headers = {"allowed": True}, {}  # a node of the previous release lacks that field
+        self.cluster.batched[kind.op] = "jatah-batched" in headers
+        return kind.parse(answer, headers)

@@ -97,6 +97,7 @@ class Call:
     body: bytes | None  # None for a GET
     end: float  # by the Clock
     persistent: bool = False  # retry until the end while it was not applied, because usage would be lost otherwise
+    repeatable: bool = False  # sending the call twice does no harm; any other counts each time that a node receives it
 
     # What the attempts have found so far.
     detail: str = "the deadline has passed"
@@ -112,11 +113,6 @@ class Call:
     @property
     def method(self) -> str:
         return "GET" if self.body is None else "POST"
-
-    @property
-    def repeatable(self) -> bool:
-        """Whether sending the call twice does no harm. A POST counts each time that a node receives it."""
-        return self.method == "GET"
 
 
 @dataclass
@@ -152,6 +148,7 @@ class Cluster:
         self.headers = {"Content-Type": "application/json"}
         if token:
             self.headers["Authorization"] = f"Bearer {token}"
+        self.batched: dict[str, bool] = {}  # by call, such as "charge": its last response has offered batches
         self._answered_at = -math.inf
         self._left_at = -math.inf  # when the client last left a node without a lease
         self._last_failure = ""  # of any attempt since the last answer

@@ -10,8 +10,8 @@ from collections import deque
 from time import monotonic
 from typing import Generic, TypeVar
 
-from ._batch import MAX_IN_FLIGHT
 from ._cluster import Response
+from ._kinds import TAKE
 
 PATH = "/v1/stream"
 OFFER = "jatah-stream"  # a header of the response to a batch
@@ -20,7 +20,7 @@ UPGRADE = {"Connection": "Upgrade, TE", "Upgrade": "jatah-batch", "TE": "deflate
 HEAD = 4  # bytes of a frame's length
 # Seconds of use, so that balancers can move a stream. Some of them cut an upgraded connection after 30.
 LIFETIME = 20.0
-MAX_OPENS = 4 * MAX_IN_FLIGHT  # to one address in a LIFETIME, whatever ends the streams
+MAX_OPENS = 4 * TAKE.in_flight  # to one address in a LIFETIME, whatever ends the streams
 
 
 def frame(content: bytes) -> bytes:

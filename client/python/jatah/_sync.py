@@ -1,12 +1,13 @@
 import threading
 import time
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from . import _calls, _waiting
 from . import _wire as wire
 from ._clock import Clock
 from ._cluster import Cluster
+from ._kinds import CHARGE, PEEK, REFUND, TAKE, Kind, R
 from ._process import PerProcess
 from ._sync_batcher import Batcher
 from ._types import Decision, Key, Quota, Result, State, Take
@@ -25,12 +26,21 @@ class ProcessState:
         clock = Clock(cluster.timeout)
         self.transport = Transport(cluster, clock)
         self.calls = _calls.Calls(cluster, clock)
-        self.batcher = Batcher(cluster, clock, self.transport.run)
+        self.batcher = Batcher(cluster, clock, TAKE, self.transport.run)
+        kinds: list[Kind[Any]] = [REFUND, CHARGE, PEEK]
+        self._batchers = {kind: Batcher(cluster, clock, kind, self.transport.run) for kind in kinds}
         self.probes = Probes(cluster)
         self.waiting = _waiting.WaitQueues()
 
     def post(self, op: str, body: wire.JSON) -> _calls.Answer:
         return self.transport.run(self.calls.post(op, body))
+
+    def call(self, kind: Kind[R], body: wire.JSON) -> R:
+        """Make a refund, a charge or a peek, in a batch if the nodes have offered that."""
+        batcher: Batcher[R] = self._batchers[kind]
+        if self.calls.cluster.batched.get(kind.op):
+            return batcher.take(wire.dump(body))
+        return self.transport.run(self.calls.alone(kind, body))
 
 
 class Client:
@@ -87,16 +97,15 @@ class Client:
     ) -> Decision:
         """Return tokens. With the take's decision as `taken`, only what it has paid returns, and to no later window."""
         body = _calls.refund(wire.take(limit, key, cost, plan, quota), taken)
-        return body if isinstance(body, Decision) else wire.decision(*self._state.get().post("refund", body))
+        return body if isinstance(body, Decision) else self._state.get().call(REFUND, body)
 
     def charge(self, limit: str, key: Key, cost: int = 1, *, plan: str = "", quota: Quota | None = None) -> Decision:
         """Charge for work that is done, even if that puts the key into debt."""
-        return wire.decision(*self._state.get().post("charge", wire.take(limit, key, cost, plan, quota)))
+        return self._state.get().call(CHARGE, wire.take(limit, key, cost, plan, quota))
 
     def peek(self, limit: str, key: Key, *, plan: str = "", quota: Quota | None = None) -> State:
         """Read a key without charging it."""
-        state = self._state.get()
-        return state.transport.run(state.calls.peek(wire.subject(limit, key, plan, quota)))
+        return self._state.get().call(PEEK, wire.subject(limit, key, plan, quota))
 
     def close(self) -> None:
         """Stop the middleware's probes and close the idle connections. A later call opens new ones."""

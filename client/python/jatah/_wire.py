@@ -6,7 +6,7 @@ from typing import Any
 from uuid import UUID
 
 from ._monotonic import monotonic
-from ._types import Decision, InvalidError, Quota, Result
+from ._types import Decision, InvalidError, Quota, Result, State
 
 JSON = dict[str, Any]
 
@@ -143,8 +143,16 @@ def decision(body: JSON, headers: Mapping[str, str], rolled_back: bool = False) 
     )
 
 
+def state(body: JSON, _headers: Mapping[str, str]) -> State:
+    return State(
+        body["remaining"], body.get("burst", 0), body.get("spent", 0), body.get("held", 0),
+        seconds(body, "retry_after_ms"), seconds(body, "reset_after_ms"),
+    )
+
+
 def result(body: JSON, headers: Mapping[str, str]) -> Result:
-    decisions = [decision(one, headers, rolled_back=body.get("allowed") is False) for one in body.get("results", [body])]
+    rolled_back = body.get("allowed") is False
+    decisions = [decision(one, headers, rolled_back) for one in body.get("results", [body])]
     return Result(body.get("allowed", True), body.get("violated", []), decisions)
 
 

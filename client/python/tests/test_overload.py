@@ -10,6 +10,7 @@ from fake_node import ALLOWED, PATIENCE, FakeNode
 import jatah
 from jatah._clock import Clock
 from jatah._cluster import Call, Cluster, Failure, Lookup
+from jatah._kinds import TAKE
 
 TIMEOUT = 1000
 
@@ -20,7 +21,7 @@ class Backlog:
     async def asyncSetUp(self):
         self.now = 0
         self.start_patch(mock.patch.object(Clock, "now", lambda clock: self.now))
-        self.start_patch(mock.patch("jatah._batch.MAX_IN_FLIGHT", 1))
+        self.start_patch(mock.patch.dict(TAKE.__dict__, in_flight=1))
         self.node, self.answer = FakeNode(self), threading.Event()
         self.node.decide = lambda take: self.answer.wait() and ALLOWED
         self.node.handle_error = lambda *args: None  # the client may have hung up

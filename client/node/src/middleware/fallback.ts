@@ -113,9 +113,9 @@ export class LocalFallback {
     const debtMs = (this.#debtsByKey.get(key) ?? 0) - monotonic();
     if (cost === 0 && debtMs > 0) return { waitMs: Math.ceil(debtMs), cost }; // the buckets deny any other cost
 
-    if (take.preflight && this.#preflightRule) return { waitMs: this.#usage.take(key, this.#preflightRule, cost), cost };
     const rule = this.#overridesByKey.get(key) ?? this.#rulesByPlan.get(planName(take));
-    if (rule) return { waitMs: this.#usage.take(key, rule.value, cost, empty, fullAt), cost };
+    const buckets = (take.preflight && this.#preflightRule) || rule?.value;
+    if (buckets) return { waitMs: this.#usage.take(key, buckets, cost, empty, fullAt), cost };
     return outage ? { waitMs: this.#usage.take(key, GUESS, 1, empty, fullAt), cost: 1, guessed: true } : undefined;
   }
 }

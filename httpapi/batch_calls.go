@@ -1,0 +1,91 @@
+package httpapi
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/web/auth"
+)
+
+// This file has the batches of refunds, charges and peeks.
+
+// batchable adds [web.BatchedHeader] to the responses of a call.
+func (h *Handler) batchable(serve http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		mayTake := true
+		if tokens := h.gate.access.Load().Tokens; tokens != nil {
+			sent, _ := sentToken(r, false)
+			token := tokens.set().Find(sent)
+			mayTake = token != nil && token.Roles.Allows(auth.RoleTake)
+		}
+		if mayTake {
+			w.Header()[web.BatchedHeader] = isTrue
+		}
+		serve(w, r)
+	}
+}
+
+// correctBatch makes the refunds or charges in s.items, appends their results to s.decisions, and names the call.
+func (h *Handler) correctBatch(ctx context.Context, s *scratch) (call string) {
+	call = "charge"
+	if s.list == fieldRefunds {
+		call = "refund"
+	}
+	valid := slices.DeleteFunc(slices.Clone(s.items), func(it item) bool { return it.bad != nil })
+	s.decisions = slices.Grow(s.decisions, len(valid))[:len(valid)]
+	concurrently(len(valid), func(i int) { s.decisions[i] = valid[i].correct(ctx, call, valid[i].limiter) })
+	return call
+}
+
+// peekBatch appends the response to the peeks in s.items to s.out.
+func (h *Handler) peekBatch(r *http.Request, s *scratch) *problem {
+	if _, p := h.gate.check(r, RoleRead); p != nil {
+		return p
+	}
+	results := make([][]byte, len(s.items))
+	concurrently(len(s.items), func(i int) {
+		it := &s.items[i]
+		if it.bad == nil {
+			it.limiter, it.bad = h.preview(string(it.limit), string(it.plan), &it.quota, badField)
+		}
+		var state any
+		if it.bad == nil {
+			state, it.bad = h.stateOf(r.Context(), it.limiter, inspect.SplitKey(it.key))
+		}
+		if it.bad != nil {
+			state = json.RawMessage(append(appendProblem([]byte(`{"error":`), it.bad), '}'))
+		}
+		results[i], _ = json.Marshal(state) // its numbers are finite
+	})
+	s.out = append(append(append(s.out, `{"results":[`...), bytes.Join(results, []byte(","))...), "]}\n"...)
+	s.countResponse(r.Context())
+	return nil
+}
+
+// maxWaiting bounds the calls of one batch that wait for their owners at the same time.
+const maxWaiting = 64
+
+// concurrently calls f for each index below n. Each goroutine starts the next, and then works through what is left. So
+// calls that wait for an owner overlap, while calls that need no wait are done before many goroutines have started.
+func concurrently(n int, f func(i int)) {
+	var begun atomic.Int64
+	var others sync.WaitGroup
+	var work func(workers int)
+	work = func(workers int) {
+		if int(begun.Load()) < n-1 && workers < maxWaiting {
+			others.Go(func() { work(workers + 1) })
+		}
+		for i := int(begun.Add(1)); i <= n; i = int(begun.Add(1)) {
+			f(i - 1)
+		}
+	}
+	work(1)
+	others.Wait()
+}
