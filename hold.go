@@ -3,13 +3,13 @@ package jatah
 import (
 	"context"
 
+	"github.com/jatah-io/jatah/core"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node"
 )
 
 // A Hold has the tokens and permits of work in progress. Get a Hold from [Node.Hold], and call [Hold.Settle] when the
 // work has ended. A Hold is safe for concurrent use.
-type Hold node.Hold
+type Hold core.Hold
 
 // Hold is like [Node.TakeAll], for work whose cost is an estimate, or that also needs permits. A request for a
 // [Concurrency] limit must have a cost of 1, and acquires one permit, which is renewed until [Hold.Settle].
@@ -31,12 +31,12 @@ type Hold node.Hold
 //
 // If you never call Settle, the estimates stay charged, and the permits expire once the Hold is garbage collected.
 func (n *Node) Hold(ctx context.Context, reqs []Request) (*Hold, Result) {
-	requests := make([]node.Request, 0, hybrid.MaxLocalParts) // on the stack
+	requests := make([]core.Request, 0, hybrid.MaxLocalParts) // on the stack
 	for _, r := range reqs {
 		requests = append(requests, r.internal())
 	}
 	decisions := make([]Decision, len(reqs))
-	decided := func(i int, d, _ node.Decision) { decisions[i] = Decision(d) }
+	decided := func(i int, d, _ core.Decision) { decisions[i] = Decision(d) }
 	h, r := n.internal().Hold(ctx, requests, decided)
 	return (*Hold)(h), Result{OK: r.OK, Violated: r.Violated, RetryAfter: r.RetryAfter, Decisions: decisions, Err: r.Err}
 }
@@ -48,5 +48,5 @@ func (n *Node) Hold(ctx context.Context, reqs []Request) (*Hold, Result) {
 // The error is [ErrInvalid] for a negative cost, [ErrUnknownLimit] for an undefined name, or that of a correction. The
 // other corrections still count. Log the error, but repeat nothing, because a correction that fails may have counted.
 func (h *Hold) Settle(ctx context.Context, actual map[string]int64) error {
-	return (*node.Hold)(h).Settle(ctx, actual)
+	return (*core.Hold)(h).Settle(ctx, actual)
 }

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/connections"
-	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
 const (

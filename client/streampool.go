@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
 // maxOpens bounds the streams that are opened to one address in one streamLifetime, whatever ends them. A failure to

@@ -9,7 +9,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"github.com/jatah-io/jatah/internal/lib/errtext"
-	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
 var errHugeTake = errtext.Errorf("%w: the take is larger than 256 KiB; shorten its key or its names", ErrInvalid)

@@ -6,11 +6,11 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/core/audit"
+	"github.com/jatah-io/jatah/core/bans"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/lib/logging"
-	"github.com/jatah-io/jatah/internal/node/audit"
-	"github.com/jatah-io/jatah/internal/node/bans"
-	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
 const defaultBans = 100 // the default of n

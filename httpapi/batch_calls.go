@@ -9,9 +9,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/jatah-io/jatah/httpapi/auth"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/web"
-	"github.com/jatah-io/jatah/internal/web/auth"
+	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
 // This file has the batches of refunds, charges and peeks.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/core"
 )
 
 // Decided describes a decided call, for a trace or an audit. It is valid only until [Config.Decided] returns.
@@ -36,7 +36,7 @@ func (h *Handler) now() (t time.Time) {
 }
 
 // reportItems reports a batch or take-all to Config.Decided. ds are the decisions of the valid items.
-func (h *Handler) reportItems(ctx context.Context, call string, began time.Time, items []item, ds []node.Decision) {
+func (h *Handler) reportItems(ctx context.Context, call string, began time.Time, items []item, ds []core.Decision) {
 	if h.cfg.Decided == nil {
 		return
 	}

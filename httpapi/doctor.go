@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // doctorTimeout bounds the wait for the members. They probe each other for a second, and a stream may take another.

@@ -10,12 +10,12 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/core/bans"
+	"github.com/jatah-io/jatah/core/inspector/overrides"
+	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/node/bans"
-	"github.com/jatah-io/jatah/internal/node/inspector/overrides"
+	"github.com/jatah-io/jatah/internal/lib/web"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/web"
-	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // maxExplainedBans is how many bans an explanation names.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/core"
 	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
@@ -80,8 +80,8 @@ func TestADenialNamesTheEmptyBucket(t *testing.T) {
 }
 
 func TestThePauseOfAFloodDoesNotEmptyADailyWindow(t *testing.T) {
-	limit := &node.KeyLimit{}
+	limit := &core.KeyLimit{}
 	limit.Algorithm, limit.Rates = "sliding_log", []jatah.Rate{jatah.PerSecond(10), jatah.PerDay(1000)}
-	paused := &node.Decision{RetryAfter: 5 * time.Second, ResetAfter: 12 * time.Hour}
+	paused := &core.Decision{RetryAfter: 5 * time.Second, ResetAfter: 12 * time.Hour}
 	expect.Equal(t, "index", emptyBucket(&limitText{KeyLimit: limit, buckets: localBuckets(limit)}, paused, 1), 0)
 }

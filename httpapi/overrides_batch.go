@@ -8,14 +8,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jatah-io/jatah/core/inspector/overrides"
+	"github.com/jatah-io/jatah/core/registry"
+	"github.com/jatah-io/jatah/httpapi/bodies"
+	"github.com/jatah-io/jatah/httpapi/limitdecode"
 	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/decode"
 	"github.com/jatah-io/jatah/internal/lib/parallel"
-	"github.com/jatah-io/jatah/internal/node/inspector/overrides"
-	"github.com/jatah-io/jatah/internal/node/registry"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/web/bodies"
-	"github.com/jatah-io/jatah/internal/web/limitdecode"
 )
 
 // batchWorkers is how many lookups or limits of a batch wait for other nodes at a time. An unresponsive member delays

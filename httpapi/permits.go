@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/core"
+	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
 // readPermit reads a request about permits, and finds its limit under its plan.
-func (h *Handler) readPermit(r *http.Request, s *scratch, of *shape) (b take, l *node.Limiter, p *problem) {
+func (h *Handler) readPermit(r *http.Request, s *scratch, of *shape) (b take, l *core.Limiter, p *problem) {
 	if p = readBody(r, s); p != nil {
 		return b, nil, p
 	}
@@ -78,7 +78,7 @@ func appendPermit(b []byte, id string, left time.Duration) []byte {
 	return append(b, '}')
 }
 
-func (h *Handler) renew(w http.ResponseWriter, r *http.Request, l *node.Limiter, b *take) *problem {
+func (h *Handler) renew(w http.ResponseWriter, r *http.Request, l *core.Limiter, b *take) *problem {
 	left, err := l.Renew(r.Context(), b.key, b.permit, b.ttl)
 	if err != nil {
 		return h.permitProblem(err, string(b.limit))

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/core"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
 // underPlan returns the limiter of a plan.
-func underPlan(l *node.Limiter, name string) (*node.Limiter, *problem) {
+func underPlan(l *core.Limiter, name string) (*core.Limiter, *problem) {
 	under, err := l.Plan(name)
 	if err == nil {
 		return under, nil

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/httpapi/bodies"
 )
 
 const referencePage = "../docs/reference/http-api.md"

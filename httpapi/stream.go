@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	"github.com/jatah-io/jatah/httpapi/internal/httpserver"
-	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
 // offersStream reports whether the caller of r could get a stream. A node that is cut off has none, because only the

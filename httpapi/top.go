@@ -9,9 +9,9 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/web/bodies"
-	"github.com/jatah-io/jatah/internal/web/render"
+	"github.com/jatah-io/jatah/middleware/render"
 )
 
 const (

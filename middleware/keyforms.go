@@ -3,18 +3,18 @@ package middleware
 import (
 	"slices"
 
+	"github.com/jatah-io/jatah/core"
 	"github.com/jatah-io/jatah/internal/lib/cidr"
-	"github.com/jatah-io/jatah/internal/node"
 )
 
 // declareKeys tells the node how much of the client's address is in the keys of each limit, and whether they are
 // hashed, so that the node can reject a block that would match none of them. The node forgets the keys of the set
 // replaced, which may be nil.
 func (rs *RuleSet) declareKeys(replaced *RuleSet) {
-	byLimit := map[string]node.KeyForm{}
+	byLimit := map[string]core.KeyForm{}
 	for _, r := range rs.rules {
 		for _, u := range r.Limits {
-			form := node.KeyForm{HasWidths: true, Widths: rs.widthsOf(&u)}
+			form := core.KeyForm{HasWidths: true, Widths: rs.widthsOf(&u)}
 			form.Hashed = slices.ContainsFunc(u.parts, func(part Key) bool { return part.hashed })
 			form.Plain = !form.Hashed && (len(u.parts) != 1 || !u.parts[0].address)
 			byLimit[u.name] = byLimit[u.name].Join(form)

@@ -6,7 +6,7 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/jatah-io/jatah/internal/web/rpcstatus"
+	"github.com/jatah-io/jatah/middleware/internal/rpcstatus"
 )
 
 // writer records the status and size of a response. Handlers reach the underlying writer's other methods through

@@ -14,7 +14,7 @@ import (
 	"io"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/core"
 )
 
 const (
@@ -102,7 +102,7 @@ type pacer struct {
 // chunk returns the first chunk of buf, under the current quotas of the key and of the limit's parents.
 func (p *pacer) chunk(buf []byte) []byte {
 	size := int64(min(len(buf), maxChunk))
-	own := (*node.Limiter)(p.limiter)
+	own := (*core.Limiter)(p.limiter)
 	if guarantee := own.Guarantee(p.key); guarantee != nil {
 		// A chunk above the guarantee's burst could pass only on the parent's spare tokens, and so could starve.
 		size = min(size, max(1, guarantee.Capacity()/chunksPerBurst))

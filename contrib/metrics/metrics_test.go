@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/jatah-io/jatah/core/inspector/stats"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/node/inspector/stats"
 )
 
 func TestAMemberThatHasLostItsLease(t *testing.T) {

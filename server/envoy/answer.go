@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/lib/web"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/web"
 	"github.com/jatah-io/jatah/server/internal/envoy/rules"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node/registry"
+	"github.com/jatah-io/jatah/core/registry"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/testnode"
@@ -62,7 +62,7 @@ func TestAnEndedRaiseFreesItsMemory(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n, ada := startN1(t, withAPI("")), jatah.Override{Key: "ada"}
-		memory := testnode.Internal(n).Core().Overrides.Memory
+		memory := testnode.Internal(n).Parts().Overrides.Memory
 		setAPIOverrides(t, n, daily(ada, 50, 0))
 		before := memory()
 		setAPIOverrides(t, n, daily(ada, 500, 5*time.Second))

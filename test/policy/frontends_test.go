@@ -10,16 +10,16 @@ import (
 	"testing"
 )
 
-// The HTTP front ends use only the named methods of internal/node, so the engine can change without them.
+// The HTTP front ends use only the named methods of core, so the engine can change without them.
 func TestHTTPFrontEndsStopAtTheNode(t *testing.T) {
 	mine, _ := listPackages(t)
 	for _, p := range mine {
-		if name, _ := short(p.ImportPath); !matches("httpapi/... middleware/... internal/web/render", name) {
+		if name, _ := short(p.ImportPath); !matches("httpapi/... middleware/...", name) {
 			continue
 		}
 		for _, path := range p.Imports {
-			if imported, _ := short(path); matches("hybrid/... cluster/... internal/node/core", imported) {
-				t.Errorf("%s imports %s: use internal/node instead", p.ImportPath, imported)
+			if imported, _ := short(path); matches("hybrid/... cluster/... core/parts", imported) {
+				t.Errorf("%s imports %s: use core instead", p.ImportPath, imported)
 			}
 		}
 		files, _ := filepath.Glob(filepath.Join(p.Dir, "*.go"))
@@ -45,8 +45,8 @@ func checkStopsAtTheNode(t *testing.T, path string) {
 			continue
 		}
 		method, ok := call.Fun.(*ast.SelectorExpr)
-		if ok && slices.Contains([]string{"Handle", "Core", "Engine"}, method.Sel.Name) {
-			t.Errorf("%s calls %s: give internal/node a method instead", positions.Position(call.Pos()), method.Sel)
+		if ok && slices.Contains([]string{"Handle", "Parts", "Engine"}, method.Sel.Name) {
+			t.Errorf("%s calls %s: give core a method instead", positions.Position(call.Pos()), method.Sel)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
 // Overloaded is the detail of the problem "overloaded", which a request gets if its connection was evicted.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
 // streamLifetime bounds a stream, so that a frame needs no deadline of its own. Our clients leave long before.

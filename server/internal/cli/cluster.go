@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/node/inspector/display"
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/core/inspector/display"
+	"github.com/jatah-io/jatah/httpapi/bodies"
 )
 
 const clusterHelp = `Shows the members, their partitions and leases, and the leader.

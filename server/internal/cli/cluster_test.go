@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/httpapi/bodies"
 )
 
 func TestClusterCountsInstances(t *testing.T) {

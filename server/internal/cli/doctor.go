@@ -17,9 +17,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/internal/node/inspector/display"
-	"github.com/jatah-io/jatah/internal/node/inspector/overrides"
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/core/inspector/display"
+	"github.com/jatah-io/jatah/core/inspector/overrides"
+	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/server/internal/config"
 	"github.com/jatah-io/jatah/server/internal/daemon"
 	"github.com/jatah-io/jatah/server/internal/doctor"

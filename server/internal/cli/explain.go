@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/httpapi/bodies"
 )
 
 const explainHelp = `Says why a key is denied: whether a request like the last denied one passes now,

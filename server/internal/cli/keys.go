@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 const keysHelp = `Lists the keys of a limit that are in use, with their usage of each rate in the whole cluster.

@@ -7,8 +7,8 @@ import (
 	"net/http"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
-	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/internal/node/buildinfo"
+	"github.com/jatah-io/jatah/internal/lib/buildinfo"
 	"github.com/jatah-io/jatah/server/internal/daemon"
 	"github.com/jatah-io/jatah/server/internal/licenses"
 )

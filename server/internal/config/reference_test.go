@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/node/nodeconfig"
+	"github.com/jatah-io/jatah/core/nodeconfig"
 )
 
 func TestTheReferenceListsExactlyTheSettings(t *testing.T) {

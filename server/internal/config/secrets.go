@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/node/nodeconfig"
+	"github.com/jatah-io/jatah/core/nodeconfig"
 )
 
 // chooseSecrets takes cluster.secret or cluster.secret_file, whichever was set in the higher layer.

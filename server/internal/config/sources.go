@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/jatah-io/jatah/internal/node/nodeconfig"
+	"github.com/jatah-io/jatah/core/nodeconfig"
 )
 
 // Sources is a snapshot of the configuration files, with the environment and the flags. [Read] makes it. It is not safe

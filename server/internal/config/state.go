@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/node/nodeconfig"
-	"github.com/jatah-io/jatah/internal/node/statefile"
+	"github.com/jatah-io/jatah/core/nodeconfig"
+	"github.com/jatah-io/jatah/core/statefile"
 )
 
 // StateRemedy names both ways out if a server cannot use its default state_dir.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/node/nodeconfig"
+	"github.com/jatah-io/jatah/core/nodeconfig"
 	"github.com/jatah-io/jatah/test/kit/expect"
 )
 

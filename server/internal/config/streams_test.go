@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/node/nodeconfig"
+	"github.com/jatah-io/jatah/core/nodeconfig"
 )
 
 // pipe makes a named pipe. It has no writer, so opening it blocks.

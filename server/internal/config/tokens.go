@@ -5,9 +5,9 @@ import (
 	"encoding/hex"
 	"errors"
 
+	"github.com/jatah-io/jatah/httpapi/auth"
 	"github.com/jatah-io/jatah/internal/lib/decode"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
-	"github.com/jatah-io/jatah/internal/web/auth"
 )
 
 const tokenForm = `{name: web, role: take, token: "..."}`

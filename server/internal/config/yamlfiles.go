@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/node/nodeconfig"
+	"github.com/jatah-io/jatah/core/nodeconfig"
 )
 
 // yamlFiles is a snapshot of limits_dir, or of one path of envoy.config.

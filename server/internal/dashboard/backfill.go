@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jatah-io/jatah/core/fanout"
 	"github.com/jatah-io/jatah/internal/lib/wire"
-	"github.com/jatah-io/jatah/internal/node/fanout"
 )
 
 // Each member records its own history. A page that shows the cluster fetches and sums these histories, so nothing is

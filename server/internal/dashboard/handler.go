@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/web"
+	"github.com/jatah-io/jatah/internal/lib/web"
 	"github.com/jatah-io/jatah/server/internal/webui"
 )
 

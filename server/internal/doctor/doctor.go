@@ -8,7 +8,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/server/internal/config"
 )
 

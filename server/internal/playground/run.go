@@ -6,7 +6,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/lib/clock"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/internal/web/render"
+	"github.com/jatah-io/jatah/middleware/render"
 )
 
 // The timeline is divided into bars for the charts of requests, and into frames for the animation.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/httpapi/bodies"
 )
 
 const (

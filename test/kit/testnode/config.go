@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/core"
 	"github.com/jatah-io/jatah/internal/lib/convert"
-	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -52,12 +52,12 @@ type Config struct {
 }
 
 // ConfigOf converts the configuration that a server has read.
-func ConfigOf(from node.Config) (to Config) {
+func ConfigOf(from core.Config) (to Config) {
 	copyFields(&to, from)
 	return to
 }
 
-func (cfg Config) internal() (to node.Config) {
+func (cfg Config) internal() (to core.Config) {
 	copyFields(&to, cfg)
 	return to
 }

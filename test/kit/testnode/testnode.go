@@ -21,8 +21,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/node/nodeerr"
+	"github.com/jatah-io/jatah/core"
+	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -42,7 +42,7 @@ func Open(tb testing.TB, cfg Config, limits ...jatah.Limit) *jatah.Node {
 }
 
 // ServerConfig has the settings that jatah.Config lacks.
-type ServerConfig = node.ServerConfig
+type ServerConfig = core.ServerConfig
 
 // OpenServer is like [Open], for the node of a server.
 func OpenServer(tb testing.TB, cfg Config, server ServerConfig) *jatah.Node {
@@ -64,7 +64,7 @@ func TryOpen(ctx context.Context, cfg Config) (*jatah.Node, error) {
 // quotas. The caller closes the node.
 func TryStart(ctx context.Context, cfg Config) (*jatah.Node, error) {
 	cfg.StateDir = cmp.Or(cfg.StateDir, "none")
-	n, err := node.Start(ctx, cfg.internal(), ServerConfig{Limits: Specs(cfg.Limits)})
+	n, err := core.Start(ctx, cfg.internal(), ServerConfig{Limits: Specs(cfg.Limits)})
 	return (*jatah.Node)(n), err
 }
 
@@ -74,15 +74,15 @@ func open(ctx context.Context, cfg Config, server ServerConfig) (*jatah.Node, er
 	if cfg.Logger == nil {
 		converted.Logger = slog.New(slog.DiscardHandler)
 	}
-	n, err := node.Open(ctx, converted, server)
+	n, err := core.Open(ctx, converted, server)
 	return (*jatah.Node)(n), err
 }
 
 // Internal returns the implementation of a node.
-func Internal(n *jatah.Node) *node.Node { return (*node.Node)(n) }
+func Internal(n *jatah.Node) *core.Node { return (*core.Node)(n) }
 
 // InternalLimiter returns the implementation of a Limiter.
-func InternalLimiter(l *jatah.Limiter) *node.Limiter { return (*node.Limiter)(l) }
+func InternalLimiter(l *jatah.Limiter) *core.Limiter { return (*core.Limiter)(l) }
 
 // SetLimits replaces the node's own limits, as a reload of its file does.
 func SetLimits(n *jatah.Node, limits ...jatah.Limit) error {

@@ -1,0 +1,223 @@
+package core
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid"
+)
+
+// Request is one take of [Node.AppendBatch] or [Node.TakeAll].
+type Request struct {
+	Limiter *Limiter // must belong to the same node
+	Key     string
+	Cost    int64
+
+	SkipParents bool // see [hybrid.Take]
+}
+
+func (r *Request) take() hybrid.Take {
+	return hybrid.Take{Limiter: r.Limiter, Key: r.Key, Cost: r.Cost, SkipParents: r.SkipParents}
+}
+
+var errNoLimiter = fmt.Errorf("%w: the request has no Limiter", hybrid.ErrInvalid)
+
+// check returns a Decision with an error if the request is invalid.
+func (r *Request) check() Decision {
+	if r.Limiter == nil {
+		return Decision{Err: errNoLimiter}
+	}
+	if err := hybrid.CheckKey(r.Key); err != nil {
+		return reject(r.Limiter, err)
+	}
+	if r.Cost < 0 {
+		return reject(r.Limiter, fmt.Errorf("%w: %d", hybrid.ErrNegativeCost, r.Cost))
+	}
+	return Decision{}
+}
+
+// reject returns the Decision for an invalid call.
+func reject(l *Limiter, err error) Decision { return Decision{Mode: l.Current().Mode, Err: err} }
+
+// AppendBatch decides independent requests in order, and appends one Decision for each to ds. It allocates nothing if
+// ds has the capacity, the keys are in use, no request is forwarded, and no limit has a parent.
+func (n *Node) AppendBatch(ctx context.Context, ds []Decision, reqs []Request) []Decision {
+	var batch Batch
+	for _, r := range reqs {
+		ds = append(ds, Decision{})
+		batch.Begin(ctx, r, len(ds)-1, &ds[len(ds)-1])
+	}
+	batch.Finish(ctx, func(index int, d Decision) { ds[index] = d })
+	return ds
+}
+
+// Batch holds the takes that wait for an owner, so that they wait concurrently. The zero value is empty.
+type Batch struct{ forwarded []pendingTake }
+
+// Begin writes the decision of a request to d, unless the request is forwarded. Finish then reports it with the index.
+func (b *Batch) Begin(ctx context.Context, r Request, index int, d *Decision) {
+	l := r.Limiter
+	if l == nil {
+		d.Err = errNoLimiter
+	} else if r.SkipParents { // only a take-all can do that
+		if *d = r.check(); d.Err == nil {
+			all := l.Engine().BeginAll(ctx, []hybrid.Take{r.take()})
+			b.forwarded = append(b.forwarded, pendingTake{index: index, all: all})
+		}
+	} else if pending := l.Begin(ctx, d, r.Key, r.Cost, hybrid.InOrder); pending != nil {
+		b.forwarded = append(b.forwarded, pendingTake{index: index, limit: l, pending: pending})
+	}
+}
+
+// Finish waits for the forwarded requests.
+func (b *Batch) Finish(ctx context.Context, decided func(index int, d Decision)) {
+	for _, take := range b.forwarded {
+		if take.all != nil {
+			decided(take.index, take.all.Finish(ctx).Decisions[0])
+		} else {
+			decided(take.index, take.limit.Finish(ctx, take.pending))
+		}
+	}
+}
+
+// pendingTake is a take of a batch that waits for an owner.
+type pendingTake struct {
+	index   int // of its decision
+	limit   *Limiter
+	pending *hybrid.Pending
+	all     *hybrid.TakeAll // instead of limit and pending
+}
+
+// Result is jatah.Result, with receipts.
+type Result struct {
+	OK         bool
+	Violated   []string
+	RetryAfter time.Duration
+	Decisions  []Decision
+	Err        error
+
+	reqs   []Request
+	chains chains
+}
+
+// Receipt returns the receipt of the i-th request of [Node.TakeAll], for [Receipt.Settle]. For a Result that is not OK,
+// it returns the zero value, which Settle rejects.
+func (r *Result) Receipt(i int) Receipt {
+	if !r.OK {
+		return Receipt{}
+	}
+	req := &r.reqs[i]
+	return Receipt{Key: req.Key, Cost: req.Cost, Decision: r.Decisions[i], chain: r.chains.of(i), knowsChain: true}
+}
+
+// TakeAll charges all requests or none. The Result refers to reqs.
+func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
+	decisions := make([]Decision, len(reqs))
+	result := takeAll(ctx, reqs, false, true, func(i int, d, _ Decision) { decisions[i] = d })
+	result.Decisions, result.reqs = decisions, reqs
+	return result
+}
+
+// Decided receives the decision of a request, and what the request's own limit has decided, without its parents.
+type Decided = func(index int, d, own Decision)
+
+// TakeAllFunc is [Node.TakeAll] for a caller that needs no receipts, so it usually allocates nothing. Instead of
+// returning the decisions, it calls decided with each, or only with those of invalid requests if there are any. With
+// failOpen, it skips the keys whose error satisfies [MayFailOpen]. If the others pass, the result is OK and has a
+// skipped key's error.
+func TakeAllFunc(ctx context.Context, reqs []Request, failOpen bool, decided Decided) Result {
+	return takeAll(ctx, reqs, failOpen, false, decided)
+}
+
+// takeAll is TakeAllFunc. With needsChains, the Result also has the receipts of the takes under a parent.
+func takeAll(ctx context.Context, reqs []Request, failOpen, needsChains bool, decided Decided) Result {
+	if len(reqs) == 0 {
+		return Result{OK: true}
+	}
+	var room [hybrid.MaxLocalParts]hybrid.Take
+	lacksLimiter := func(r Request) bool { return r.Limiter == nil }
+	if len(reqs) <= len(room) && !slices.ContainsFunc(reqs, lacksLimiter) {
+		for i := range reqs {
+			room[i] = reqs[i].take()
+		}
+		var shortcut hybrid.LocalTakeAll
+		if shortcut.Take(room[:len(reqs)]) || shortcut.Deny() {
+			result := resultOf(shortcut.Summary())
+			for i := range reqs {
+				decided(i, shortcut.Decision(i), shortcut.OwnDecision(i))
+			}
+			if needsChains {
+				result.chains = chainsOf(shortcut.Receipts, len(reqs))
+			}
+			return result
+		}
+	}
+	return takeInSteps(ctx, reqs, failOpen, decided)
+}
+
+// takeInSteps decides a take-all that the shortcut has left undecided.
+func takeInSteps(ctx context.Context, reqs []Request, failOpen bool, decided Decided) Result {
+	takes := make([]hybrid.Take, len(reqs))
+	var invalid error // of the first request that has one
+	for i, r := range reqs {
+		takes[i] = r.take()
+		if d := r.check(); d.Err != nil {
+			decided(i, d, d)
+			invalid = cmp.Or(invalid, d.Err)
+		}
+	}
+	if invalid != nil {
+		return Result{Err: invalid}
+	}
+	begin := (*hybrid.Engine).BeginAll
+	if failOpen {
+		begin = (*hybrid.Engine).BeginAllFailOpen
+	}
+	all := begin(takes[0].Limiter.Engine(), ctx, takes)
+	finished := all.Finish(ctx)
+	result := resultOf(finished)
+	if result.OK || result.Err == nil { // after other errors, Finish may have been canceled
+		result.chains = chainsOf(all.Receipts, len(takes))
+	}
+	for i, d := range finished.Decisions {
+		own := d
+		if chain := result.chains.of(i); chain != nil && result.Err == nil {
+			own = chain[0].Decision
+		}
+		decided(i, d, own)
+	}
+	return result
+}
+
+// MayFailOpen reports whether err is one of the node's own failures: it is closing or full, or the limit is undefined.
+func MayFailOpen(err error) bool { return hybrid.MayFailOpen(err) }
+
+// chains has the receipts of each take. It is nil if no take has a parent.
+type chains [][]hybrid.Receipt
+
+// chainsOf copies the receipts out of a take-all, which is too large to keep.
+func chainsOf(receipts func(take int) []hybrid.Receipt, takes int) (all chains) {
+	for i := range takes {
+		if chain := receipts(i); chain != nil {
+			if all == nil {
+				all = make(chains, takes)
+			}
+			all[i] = chain
+		}
+	}
+	return all
+}
+
+func (c chains) of(take int) []hybrid.Receipt {
+	if c == nil {
+		return nil
+	}
+	return c[take]
+}
+
+func resultOf(d hybrid.AllDecision) Result {
+	return Result{OK: d.OK, Violated: d.Violated, RetryAfter: d.RetryAfter, Err: d.Err}
+}

@@ -1,0 +1,225 @@
+package core
+
+import (
+	"cmp"
+	"crypto/rand"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/hashicorp/memberlist"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/lib/logging"
+	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
+	"github.com/jatah-io/jatah/ring"
+)
+
+// MinMemory is the smallest Config.MaxMemory, in bytes. Tables grow in blocks that are too large for less.
+const MinMemory = 8 << 20
+
+// Config has the same fields as jatah.Config, which documents them.
+type Config struct {
+	Bind           string
+	Join           []string
+	Secret         []byte
+	Servers        []string
+	TrustedProxies []string
+	ClientHeader   string
+	IPv6Prefix     int
+	Logger         *slog.Logger
+	LogDenials     bool
+	LogUsage       bool
+	StateDir       string
+	Expect         int
+	MaxMemory      int64
+	MaxKeys        int
+	Overflow       model.Overflow
+	Node           string
+	Zone           string
+	Advertise      string
+	Cluster        string
+	Profile        string
+	HTTP           string
+	ExtraSecrets   [][]byte
+	Insecure       bool
+	SyncInterval   time.Duration
+	ForwardTimeout time.Duration
+	HandoffTimeout time.Duration
+	Grace          time.Duration
+	StateInterval  time.Duration
+	PacketSize     int
+	Transport      memberlist.Transport
+	Resolver       cluster.Resolver
+}
+
+// ServerConfig has the settings that jatah.Config lacks. Only the server and package limitsfile set them.
+type ServerConfig struct {
+	// Limits are those of the node's file.
+	Limits []spec.Spec
+	// Version is the version of Jatah, in at most 64 bytes. Default: the version of Jatah's module in this program, or
+	// none if go.mod replaces the module by a directory.
+	Version string
+}
+
+// Secrets returns Secret and ExtraSecrets as one list, or nil if there is neither.
+func (c Config) Secrets() [][]byte {
+	if len(c.Secret)+len(c.ExtraSecrets) == 0 {
+		return nil
+	}
+	return append([][]byte{c.Secret}, c.ExtraSecrets...) // package cluster rejects an empty first secret
+}
+
+// Clustered reports whether the node is a member of a cluster. Otherwise it runs alone, without a network.
+func (c Config) Clustered() bool { return c.Bind != "" || c.Transport != nil || c.stateless() }
+
+func (c Config) alone() bool { return !c.Clustered() }
+
+func (c Config) stateless() bool { return len(c.Servers) > 0 }
+
+// maxLabel is how many bytes of Config.Node a stateless node keeps, so that its name can take a suffix.
+const maxLabel = 100
+
+// withDefaults returns a checked copy. The packages that use the other fields know their defaults.
+func (c Config) withDefaults() (Config, error) {
+	if c.Node == "" {
+		host, err := os.Hostname()
+		if err != nil {
+			return c, fmt.Errorf("%w: Node is empty and the host has no name: %w", cluster.ErrConfig, err)
+		}
+		c.Node = host
+	}
+	if c.stateless() { // the suffix lets instances share a host name, or a whole Config
+		label := strings.ToValidUTF8(c.Node[:min(len(c.Node), maxLabel)], "")
+		c.Node = label + "-" + strings.ToLower(rand.Text()[:8])
+	}
+	if strings.EqualFold(c.StateDir, "none") {
+		c.StateDir = ""
+	}
+	c.Logger = logging.Labeled(c.Logger)
+	c.Overflow = cmp.Or(c.Overflow, "deny")
+	return c, c.validate()
+}
+
+// validate checks the fields that package cluster does not check.
+func (c Config) validate() error {
+	if c.alone() && len(c.Join) > 0 {
+		return fmt.Errorf("%w: Join is set but Bind is not; set Bind to the address for the cluster's traffic, "+
+			"such as 127.0.0.1:7946, or use Servers instead of Join to run beside servers", cluster.ErrConfig)
+	}
+	if c.alone() && c.Expect > 1 {
+		return fmt.Errorf("%w: Expect is %d, but without Bind this node runs alone, and admits the whole limit by "+
+			"itself; set Bind, such as \"0.0.0.0:7946\", and Join, or remove Expect", cluster.ErrConfig, c.Expect)
+	}
+	if c.alone() && len(c.Secrets()) > 0 {
+		return fmt.Errorf("%w: Secret is set, but without Bind or Servers this node runs alone, and admits the whole "+
+			"limit by itself; set Servers (JATAH_CLUSTER_SERVERS), or Bind and Join (JATAH_CLUSTER_BIND, "+
+			"JATAH_CLUSTER_JOIN), or remove Secret (JATAH_CLUSTER_SECRET or its file) to run alone", cluster.ErrConfig)
+	}
+	if err := cmp.Or(
+		c.checkServers(),
+		checkDuration("SyncInterval", c.SyncInterval, 10*time.Millisecond),
+		checkDuration("ForwardTimeout", c.ForwardTimeout, time.Millisecond),
+		checkDuration("HandoffTimeout", c.HandoffTimeout, 100*time.Millisecond),
+		checkDuration("Grace", c.Grace, time.Second),
+		checkDuration("StateInterval", c.StateInterval, 100*time.Millisecond),
+	); err != nil {
+		return err
+	}
+	if err := checkZone(c.Zone); err != nil {
+		return err
+	}
+	if c.Expect < 0 || c.MaxKeys < 0 {
+		return fmt.Errorf("%w: Expect and MaxKeys must not be negative", cluster.ErrConfig)
+	}
+	if c.MaxMemory != 0 && c.MaxMemory < MinMemory {
+		return fmt.Errorf("%w: MaxMemory is %d bytes; it must be at least %d (8 MiB), or 0 for the default",
+			cluster.ErrConfig, c.MaxMemory, MinMemory)
+	}
+	if _, err := hybrid.ParseOverflow(string(c.Overflow)); err != nil {
+		return fmt.Errorf("%w: Overflow %q does not exist; use deny or allow", cluster.ErrConfig, c.Overflow)
+	}
+	return nil
+}
+
+// checkServers rejects the settings of a stateful node beside Servers.
+func (c Config) checkServers() error {
+	for _, field := range []struct {
+		name   string
+		set    bool
+		reason string
+	}{
+		{"Bind", c.Bind != "", "listens on nothing"},
+		{"Advertise", c.Advertise != "", "listens on nothing"},
+		{"Join", len(c.Join) > 0, "dials only those addresses"},
+		{"StateDir", c.StateDir != "", "has nothing to save"},
+	} {
+		if field.set && c.stateless() {
+			return fmt.Errorf("%w: a node with Servers keeps no counts, and %s; remove %s, and set it only on the servers",
+				cluster.ErrConfig, field.reason, field.name)
+		}
+	}
+	return nil
+}
+
+// maxZone is the longest Config.Zone, in bytes. A label of Kubernetes has at most 63.
+const maxZone = 64
+
+func checkZone(zone string) error {
+	invisible := func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }
+	printable := utf8.ValidString(zone) && !strings.ContainsFunc(zone, invisible)
+	if len(zone) > maxZone || !printable {
+		return fmt.Errorf("%w: Zone is %.40q; write at most %d bytes without spaces, such as eu-west-1a",
+			cluster.ErrConfig, zone, maxZone)
+	}
+	return nil
+}
+
+func checkDuration(field string, value, least time.Duration) error {
+	if value != 0 && value < least {
+		return fmt.Errorf("%w: %s is %v; it must be at least %v, or 0 for the default",
+			cluster.ErrConfig, field, value, least)
+	}
+	return nil
+}
+
+func (c Config) cluster(version string) cluster.Config {
+	return cluster.Config{
+		Name: c.Node, ClusterName: c.Cluster,
+		Bind: c.Bind, Advertise: c.Advertise, Join: c.Join, Servers: c.Servers,
+		Secrets: c.Secrets(), Insecure: c.Insecure,
+		Profile: c.Profile, PacketSize: c.PacketSize,
+		HTTP: c.HTTP, Version: version,
+		SyncInterval: c.SyncInterval, Settle: c.HandoffTimeout, Grace: c.Grace,
+		Resolver: c.Resolver, Transport: c.Transport, Logger: c.Logger,
+	}
+}
+
+func (c Config) hybrid(net hybrid.Network, r ring.Config, maxMessage int) hybrid.Config {
+	overflow, _ := hybrid.ParseOverflow(string(c.Overflow)) // validate has checked it
+	return hybrid.Config{
+		Node: c.Node, Zone: c.Zone, Network: net, Ring: r, MaxMessage: maxMessage,
+		Tick: c.SyncInterval, ForwardTimeout: c.ForwardTimeout,
+		HandoffTimeout: c.HandoffTimeout, Grace: engineGrace(c.Grace), Expect: c.Expect,
+		MaxKeys: c.MaxKeys, MaxMemory: c.MaxMemory, Overflow: overflow,
+		Stateless: c.stateless(), WAN: c.Profile == cluster.WAN, HasStateFiles: c.StateDir != "", Logger: c.Logger,
+	}
+}
+
+// engineGrace turns Never into the engine's value for "no end".
+func engineGrace(d time.Duration) time.Duration {
+	if d == bucket.Never {
+		return -1
+	}
+	return d
+}
+
+// defaultSync is the default of Config.SyncInterval.
+const defaultSync = 100 * time.Millisecond

@@ -1,0 +1,39 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// peekDebts returns the debts, in tokens, of the parents that guarantees keep in debt.
+//
+// A busy parent is slightly in debt much of the time, so only a debt of more than one burst or one period's refill
+// counts.
+func (ch *Checker) peekDebts(ctx context.Context) map[string]int64 {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	debts, seen := map[string]int64{}, map[string]bool{}
+	for _, child := range ch.parts.Engine.Specs() {
+		parent, ok := ch.parts.Engine.Lookup(child.Parent)
+		if !ok || !child.HasGuarantee() || seen[child.Parent] {
+			continue
+		}
+		seen[child.Parent] = true
+		state, _, err := parent.Peek(ctx, child.Parent, 0)
+		if debt := -int64(state.Balance); err == nil && debt > max(state.Burst, parent.Current().Rate.Count) {
+			debts[child.Parent] = debt
+		}
+	}
+	return debts
+}
+
+func (w *review) checkDebts() {
+	for _, name := range slices.Sorted(maps.Keys(w.debts)) {
+		w.problem("debt", nil,
+			fmt.Sprintf("The limit %s is %d tokens in debt, so no key can borrow from it.", name, w.debts[name]),
+			"The guarantees in use, or their bursts, add up to more than it allows. Raise it, or lower guaranteed.")
+	}
+}

@@ -1,0 +1,247 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah/core/inspector/display"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/buildinfo"
+	"github.com/jatah-io/jatah/internal/spec"
+)
+
+// review turns the health reports of all members into findings.
+type review struct {
+	self    string
+	info    inspect.Info
+	expect  int              // how many nodes this node's configuration expects
+	specs   []spec.Spec      // this node's limits
+	waits   []waitReport     // of all members
+	debts   map[string]int64 // see peekDebts
+	reports map[string]*healthReport
+	missing map[string]error
+
+	missingSeeds []string // of this node, if it is stateful
+	scaledDown   bool     // all other stateful members have left gracefully
+
+	out []inspect.Finding
+}
+
+func (w *review) problem(check string, nodes []string, problem, advice string) {
+	w.out = append(w.out, inspect.Finding{Check: check, Nodes: nodes, Problem: problem, Advice: advice})
+}
+
+func (w *review) note(check string, nodes []string, problem, advice string) {
+	w.out = append(w.out, inspect.Finding{Check: check, Note: true, Nodes: nodes, Problem: problem, Advice: advice})
+}
+
+// names returns the members that have responded, sorted.
+func (w *review) names() []string { return slices.Sorted(maps.Keys(w.reports)) }
+
+// stateful returns the stateful members that have responded, sorted.
+func (w *review) stateful() []string {
+	return slices.DeleteFunc(w.names(), func(name string) bool { return w.reports[name].Stateless })
+}
+
+func (w *review) findings() []inspect.Finding {
+	w.useServerSettings()
+	w.checkMembers()
+	w.checkJoined()
+	w.checkSize()
+	w.checkLargeCluster()
+	w.checkZones()
+	w.checkAddresses()
+	w.checkEpochs()
+	w.checkBackups()
+	w.checkLoss()
+	w.checkLeases()
+	w.checkInstances()
+	w.checkConnections()
+	w.checkProfile()
+	w.checkDistance()
+	w.checkLateOwners()
+	w.checkViews()
+	w.checkLinks()
+	w.checkLimits()
+	w.checkExcess()
+	w.checkWaits()
+	w.checkDebts()
+	w.checkSettings()
+	w.checkVersions()
+	for _, name := range w.names() {
+		w.checkClock(name, w.reports[name])
+		w.checkFailures(name, w.reports[name])
+	}
+	return ordered(w.out)
+}
+
+// gone says whether this node knows that a member has failed or left.
+func (w *review) gone(name string) bool {
+	return slices.ContainsFunc(w.info.Members, func(m inspect.MemberInfo) bool {
+		return m.Name == name && m.State != inspect.Alive
+	})
+}
+
+// checkMembers looks for members that have failed or did not respond.
+func (w *review) checkMembers() {
+	if !w.info.Ready {
+		w.problem("members", []string{w.self}, fmt.Sprintf("%s is not ready: %s.", w.self, w.info.Reason),
+			"Wait and retry; /readyz returns 200 when the node is ready.")
+	}
+	for _, m := range w.info.Members {
+		if m.State != inspect.Failed {
+			continue
+		}
+		failed := m.Name + " has just failed"
+		if !m.Since.IsZero() {
+			failed = m.Name + " failed at " + m.Since.UTC().Format(time.RFC3339)
+		}
+		advice := fmt.Sprintf("Start it again; if it was replaced or is gone for good, run: jatah forget %s.", m.Name)
+		if m.InView {
+			w.problem("members", []string{m.Name}, failed+" and is still in the membership view.", advice)
+		} else {
+			w.note("members", []string{m.Name}, failed+"; the others have taken over its keys. "+
+				"The secret cannot be rotated until it is back or forgotten.", advice)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(w.missing)) {
+		if !w.gone(name) {
+			w.problem("members", []string{name},
+				fmt.Sprintf("%s is a member but has not responded to %s.", name, w.self),
+				fmt.Sprintf("If the node is down, it will be marked as failed in a few seconds. If it runs, "+
+					"read the findings about packets and streams, and run jatah doctor --addr with the address of %s.", name))
+		}
+	}
+}
+
+// checkViews looks for stateful members that some see and others do not.
+func (w *review) checkViews() {
+	for _, name := range w.stateful() {
+		missedBy := slices.DeleteFunc(w.stateful(), func(by string) bool {
+			_, found := slices.BinarySearch(w.reports[by].Members, name)
+			return found
+		})
+		if len(missedBy) > 0 {
+			both := append(slices.Clone(missedBy), name)
+			slices.Sort(both)
+			w.problem("views", both, fmt.Sprintf("%s is not seen as a member by %s, though others see it.",
+				name, display.List(missedBy)),
+				"This is normal for a few seconds after a start or a network fault. If it persists, "+
+					"open the cluster port between them, and see their logs.")
+		}
+	}
+}
+
+// grouped groups nodes by their value. The text has the form "n1 and n2: a; n3: b".
+func grouped(values map[string]string) (groups int, text string) {
+	nodes := map[string][]string{}
+	var order []string
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if s := values[name]; nodes[s] == nil {
+			order = append(order, s)
+		}
+		nodes[values[name]] = append(nodes[values[name]], name)
+	}
+	var parts []string
+	for _, s := range order {
+		parts = append(parts, display.List(nodes[s])+": "+s)
+	}
+	return len(order), strings.Join(parts, "; ")
+}
+
+// checkLimits looks for limits that are defined differently, or only on some stateful nodes. A stateless node uses the
+// servers' configured and published limits, so only its other limits can differ.
+func (w *review) checkLimits() {
+	stateful := w.stateful()
+	onServers := map[string]bool{}
+	for _, node := range stateful {
+		for limit := range w.reports[node].Limits {
+			if r := w.reports[node]; !r.Defaults[limit] && !r.Adopted[limit] {
+				onServers[limit] = true
+			}
+		}
+	}
+	digests := map[string]map[string][]string{} // the nodes, by limit and digest
+	for _, node := range w.names() {
+		for limit, d := range w.reports[node].Limits {
+			if w.reports[node].Stateless && onServers[limit] {
+				continue
+			}
+			if digests[limit] == nil {
+				digests[limit] = map[string][]string{}
+			}
+			digests[limit][d] = append(digests[limit][d], node)
+		}
+	}
+	for _, limit := range slices.Sorted(maps.Keys(digests)) {
+		var who []string
+		var groups []string
+		for _, nodes := range digests[limit] {
+			who = append(who, nodes...)
+			groups = append(groups, display.List(nodes))
+		}
+		slices.Sort(who)
+		slices.Sort(groups)
+		if digest, ok := w.adoptedDigest(limit); ok {
+			w.checkOutvoted(limit, digest, who)
+		} else if len(groups) > 1 {
+			w.problem("limits", who, fmt.Sprintf("The limit %s is not defined the same on all nodes: one way on %s.",
+				limit, strings.Join(groups, ", another on ")),
+				"Decisions then depend on which node owns the key, or gets the request. "+
+					"Give all nodes the same file, or define it over the API; "+
+					"`jatah limits --addr` of each node shows what it has.")
+		}
+		without := slices.DeleteFunc(slices.Clone(stateful), func(node string) bool { return slices.Contains(who, node) })
+		hasDefault := func(node string) bool { return w.reports[node].Defaults[limit] }
+		if len(without) > 0 && (onServers[limit] || slices.ContainsFunc(stateful, hasDefault)) {
+			w.problem("limits", without,
+				fmt.Sprintf("The limit %s is defined on %s and not on %s.", limit, display.List(who), display.List(without)),
+				"That is normal during a deployment. Otherwise give all peers or servers the same limits, because "+
+					"each owns some keys of every limit. If two programs run as peers, run one as instances of the other: "+
+					"set its cluster.servers (Config.Servers) to the other's addresses.")
+		}
+	}
+}
+
+// checkSettings looks for settings that differ between nodes.
+func (w *review) checkSettings() {
+	settings := map[string]map[string]string{}
+	for node, r := range w.reports {
+		for s, v := range r.Settings {
+			if settings[s] == nil {
+				settings[s] = map[string]string{}
+			}
+			settings[s][node] = v
+		}
+	}
+	for _, s := range slices.Sorted(maps.Keys(settings)) {
+		if groups, text := grouped(settings[s]); groups > 1 {
+			w.problem("settings", slices.Sorted(maps.Keys(settings[s])),
+				fmt.Sprintf("%s is not the same on all nodes: %s.", s, text),
+				fmt.Sprintf("Set %s to the same value on all nodes, and restart them one after the other.", s))
+		}
+	}
+}
+
+// checkVersions looks for different versions and protocols. A node whose build has not recorded its version can only
+// differ by its protocol.
+func (w *review) checkVersions() {
+	values := map[string]string{}
+	versions, protocols := map[string]bool{}, map[uint8]bool{}
+	for node, r := range w.reports {
+		if r.Version != "" && r.Version != buildinfo.UnknownVersion {
+			versions[r.Version] = true
+		}
+		protocols[r.Protocol] = true
+		values[node] = fmt.Sprintf("%s, protocol %d", cmp.Or(r.Version, "an unknown version"), r.Protocol)
+	}
+	if len(versions) > 1 || len(protocols) > 1 {
+		_, text := grouped(values)
+		w.note("versions", w.names(), fmt.Sprintf("The nodes run different versions: %s.", text),
+			"That is normal during an upgrade. Finish the upgrade.")
+	}
+}

@@ -1,0 +1,274 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/core/inspector/display"
+	"github.com/jatah-io/jatah/core/inspector/members"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/errtext"
+	"github.com/jatah-io/jatah/internal/spec"
+)
+
+// healthReport is a node's report about itself. It travels as JSON, because it is rare and may get new fields.
+type healthReport struct {
+	Version  string
+	Addr     string
+	Protocol uint8
+	Members  []string          // the stateful members that it sees alive; sorted
+	Limits   map[string]string // by name, a digest of the definition
+	Defaults map[string]bool   `json:",omitempty"` // the Limits that come from Define
+	Adopted  map[string]bool   `json:",omitempty"` // the Limits that a server has from its instances
+	Settings map[string]string // settings that should be the same on all nodes that report them
+	Links    []link            // see probeLinks; sorted
+
+	Process    uint64 // see cluster.Member
+	Stateless  bool
+	Membership *membershipStatus // nil for a standalone node
+	Apart      string            `json:",omitempty"` // why a stateful node is outside its cluster; "" if it is inside
+
+	Wall int64         // Unix time of the response, in nanoseconds
+	Took time.Duration // from the request to the response
+	Step time.Duration // the wall clock minus the engine's clock; negative if the wall clock was set back
+
+	PacketSize                 int // bytes
+	Forwards, ForwardsTimedOut uint64
+	StateFailures              uint64
+	MemoryFull                 bool
+
+	Panics, HandoffsLost uint64
+	UnusedOverrides      uint64            // that do not fit their limit
+	Findings             []inspect.Finding // see Checker.AddChecks
+
+	LateOwners  []string // that it has found late in the last minute
+	Unconnected []string // the servers to which a stateless node has no stream
+	Tunnels     []string `json:",omitempty"` // see cluster.Cluster.Tunnels
+
+	Flooded string // see inspect.MemoryStats
+
+	ahead, uncertainty time.Duration // how far its clock is ahead of this node's, and the uncertainty
+}
+
+// link is one stateful member as another sees it.
+type link struct {
+	To           string
+	Process      uint64
+	Addr         string
+	Reach        cluster.LinkStatus
+	Received     uint64        // packets that came from it during the examination
+	Unresponsive time.Duration // how long it has been unresponsive; 0 if it responds
+
+	gone bool // it was no member any more when its turn came
+}
+
+// compareClock estimates the offset of the member's clock. It assumes that both directions take equally long.
+func (c *healthReport) compareClock(sent, got time.Time) {
+	c.uncertainty = max(0, got.Sub(sent)-c.Took) / 2
+	c.ahead = time.Unix(0, c.Wall).Sub(got.Round(0)) + c.uncertainty
+}
+
+// maxLinkChecks is how many links are checked at a time.
+const maxLinkChecks = 32
+
+// buildReport checks this node and its links.
+func (ch *Checker) buildReport(ctx context.Context) healthReport {
+	c := healthReport{Version: ch.parts.Version, Members: []string{ch.parts.Name}, Limits: map[string]string{},
+		Defaults: map[string]bool{}, Adopted: map[string]bool{}, Step: time.Since(ch.parts.Engine.Now().Time())}
+	for _, l := range ch.parts.Engine.Specs() {
+		c.Limits[l.Name] = digestLimit(l)
+		if ch.parts.UsesDefault(l.Name) {
+			c.Defaults[l.Name] = true
+		} else if ch.parts.Adopted(l.Name) {
+			c.Adopted[l.Name] = true
+		}
+	}
+	s := ch.stats.FullStats()
+	c.Forwards = s.Forward.Sent
+	c.ForwardsTimedOut = s.Forward.TimedOut
+	c.StateFailures = s.StateFailures
+	c.MemoryFull, c.Flooded = s.Memory.Full, s.Memory.Flooded
+	c.Panics, c.HandoffsLost = s.Panics, s.HandoffsLost
+	for o := range ch.overrides.LiveOverrides("") {
+		// An instance lacks the limits of other services. The servers have them all, and report a missing one.
+		ofAnotherService := ch.parts.Stateless && c.Limits[o.Limit] == ""
+		err := ch.overrides.CheckEffect(o)
+		if !ofAnotherService && err != nil && !errors.Is(err, spec.ErrUnknownPlan) { // see missingPlans
+			c.UnusedOverrides++
+		}
+	}
+	c.Findings = slices.Concat(ch.unknownNames(), ch.missingPlans(), ch.suspensions(), ch.runChecks())
+	if ch.parts.Cluster == nil {
+		return c
+	}
+	c.Stateless = ch.parts.Stateless
+	c.LateOwners = ch.events.LateOwners(time.Now())
+	c.Membership = ch.membershipStatus()
+	v := ch.parts.Cluster.View()
+	c.Members = members.StatefulNames(v)
+	self, _ := v.Member(ch.parts.Name)
+	c.Protocol, c.Process = self.Protocol, self.Process()
+	if c.Stateless {
+		c.Unconnected = ch.parts.Cluster.Unconnected()
+		return c
+	}
+	if why := ch.parts.WhyApart(); why != nil {
+		c.Apart = errtext.Message(why)
+	}
+	c.Settings = ch.sharedSettings()
+	c.Addr = ch.parts.Cluster.Addr().String()
+	c.PacketSize = ch.parts.Cluster.PacketSize()
+	c.Links, c.Tunnels = ch.probeLinks(ctx, v), s.Tunnels
+	return c
+}
+
+// unknownNames reports the limits and plans that the middleware has recently failed to find.
+func (ch *Checker) unknownNames() (all []inspect.Finding) {
+	_, misses := ch.parts.Engine.Misses().Read()
+	for _, m := range misses[:min(len(misses), maxFindings)] {
+		all = append(all, inspect.Finding{Check: "names",
+			Problem: fmt.Sprintf("A rule on %s used an unknown name at %s: %v.",
+				ch.parts.Name, m.At.UTC().Format(time.RFC3339), m),
+			Advice: "Correct the name, or define it. This finding clears ten minutes after the last such request."})
+	}
+	return all
+}
+
+// missingPlans reports the plans that overrides name, and that their limit lacks.
+func (ch *Checker) missingPlans() (all []inspect.Finding) {
+	for _, l := range ch.parts.Engine.Specs() {
+		if missing := ch.overrides.PlanUse(l.Name).MissingFrom(&l); len(missing) > 0 && len(all) < maxFindings {
+			all = append(all, inspect.Finding{Check: "overrides",
+				Problem: fmt.Sprintf("On %s, the limit %s lacks %v, so the overrides that name it have no effect.",
+					ch.parts.Name, l.Name, missing),
+				Advice: "Add the plan again, or give those keys another one. `jatah override list` shows them."})
+		}
+	}
+	return all
+}
+
+// maxLimitText is the length in bytes at which a finding truncates the name of a limit.
+const maxLimitText = 128
+
+// suspensions reports the limits whose allowances this node has suspended. They are notes, because the limits hold.
+func (ch *Checker) suspensions() (all []inspect.Finding) {
+	for _, limit := range ch.parts.Engine.Health().Suspended {
+		which := "all limits"
+		if limit != "" {
+			which = "the limit " + display.Truncate(limit, maxLimitText)
+		}
+		all = append(all, inspect.Finding{Check: "allowances", Note: true,
+			Problem: fmt.Sprintf("%s has suspended the allowances of %s for a minute, because too many keys are near "+
+				"their limit. Requests wait for %[1]s meanwhile.", ch.parts.Name, which),
+			Advice: "If this recurs, raise the burst, or add peers or servers: each tracks up to 65,536 such keys, " +
+				"and all together 262,144. In an attack, `jatah top` shows the heaviest keys."})
+	}
+	return all
+}
+
+// probeLinks checks the links from this stateful node to the others.
+func (ch *Checker) probeLinks(ctx context.Context, v *cluster.View) []link {
+	var links []link
+	for _, m := range v.Members {
+		if !m.Stateless && m.Name != v.Self {
+			links = append(links, link{To: m.Name, Process: m.Process(), Addr: m.Addr,
+				Received: ch.parts.Cluster.PacketsFrom(m.Name)})
+		}
+	}
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, maxLinkChecks)
+	for i := range links {
+		wg.Go(func() {
+			slots <- struct{}{}
+			defer func() { <-slots }()
+			l := &links[i]
+			var err error
+			l.Reach, err = ch.parts.Cluster.CheckLink(ctx, l.To)
+			l.gone = err != nil
+		})
+	}
+	wg.Wait()
+	links = slices.DeleteFunc(links, func(l link) bool { return l.gone })
+	unresponsive := map[string]time.Duration{}
+	for _, m := range ch.members.Info().Members {
+		if m.Unresponsive {
+			unresponsive[m.Name] = m.SinceContact
+		}
+	}
+	for i := range links {
+		l := &links[i]
+		receivedBefore := l.Received
+		l.Received = ch.parts.Cluster.PacketsFrom(l.To) - receivedBefore
+		l.Unresponsive = unresponsive[l.To]
+	}
+	return links
+}
+
+// sharedSettings returns the settings that should be the same on all stateful nodes, by their names in the
+// configuration file.
+func (ch *Checker) sharedSettings() map[string]string {
+	profile := "lan or local" // these two may be mixed, because they allow for the same round trips
+	if ch.parts.Engine.Info().WAN {
+		profile = cluster.WAN
+	}
+	yes := func(b bool) string {
+		if b {
+			return "set"
+		}
+		return "not set"
+	}
+	g := "never"
+	if ch.parts.Grace != bucket.Never {
+		g = cmp.Or(ch.parts.Grace, time.Minute).String()
+	}
+	return map[string]string{
+		"cluster.grace": g, "cluster.expect": strconv.Itoa(ch.parts.Expect), "cluster.profile": profile,
+		"settle":    cmp.Or(ch.parts.HandoffTimeout, 2*time.Second).String(),
+		"state_dir": yes(ch.parts.State != nil),
+	}
+}
+
+// digestLimit returns a hash of a jatah.Limit. Fields that are zero do not change the hash.
+func digestLimit(l any) string {
+	b, err := json.Marshal(l)
+	if err != nil { // a number that JSON has no form for
+		b = fmt.Append(nil, l)
+	}
+	var fields map[string]any
+	if json.Unmarshal(b, &fields) == nil {
+		dropZero(fields)
+		if short, err := json.Marshal(fields); err == nil {
+			b = short
+		}
+	}
+	sum := sha256.Sum256(b)
+	return hex.EncodeToString(sum[:8])
+}
+
+// dropZero removes the zero fields from decoded JSON, so that versions with different fields get the same digest.
+// It reports whether v itself is zero afterwards.
+func dropZero(v any) bool {
+	switch v := v.(type) {
+	case map[string]any:
+		maps.DeleteFunc(v, func(_ string, field any) bool { return dropZero(field) })
+		return len(v) == 0
+	case []any:
+		for _, item := range v {
+			dropZero(item)
+		}
+		return len(v) == 0
+	}
+	return v == nil || v == false || v == 0.0 || v == ""
+}

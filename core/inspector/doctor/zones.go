@@ -1,0 +1,52 @@
+package doctor
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/jatah-io/jatah/core/inspector/display"
+	"github.com/jatah-io/jatah/core/inspector/members"
+)
+
+// checkZones checks how the stateful members are spread over zones, unless none of them has a zone.
+func (w *review) checkZones() {
+	byZone, voters := map[string][]string{}, map[string]int{}
+	allVoters := 0
+	for _, m := range w.info.Members {
+		if !m.InView || m.IsInstance {
+			continue
+		}
+		byZone[m.Zone] = append(byZone[m.Zone], m.Name)
+		if m.Voter {
+			voters[m.Zone]++
+			allVoters++
+		}
+	}
+	without := byZone[""]
+	delete(byZone, "")
+	if len(byZone) == 0 || members.CountStateful(w.info) < 2 {
+		return
+	}
+	if len(without) > 0 {
+		w.problem("zones", without,
+			fmt.Sprintf("No zone is set for %s, but other nodes have one. "+
+				"So a key's owner and its backup may be in the same zone.", display.List(without)),
+			"Set cluster.zone on every peer and server.")
+		return
+	}
+	for _, zone := range slices.Sorted(maps.Keys(byZone)) {
+		hasHalfOfVotes := voters[zone] > 0 && 2*voters[zone] >= allVoters
+		switch {
+		case len(byZone) == 1:
+			w.note("zones", byZone[zone],
+				fmt.Sprintf("All nodes are in the zone %s. If it fails, every key and its backup are lost.", zone),
+				"Spread the nodes over three zones, if you have them.")
+		case hasHalfOfVotes:
+			w.note("zones", byZone[zone],
+				fmt.Sprintf("The zone %s has %d of %s. Without it, the other nodes have no majority, "+
+					"and fallback decides until grace is over.", zone, voters[zone], display.Plural(allVoters, "voter")),
+				"Keep nodes running in at least three zones, and bring back those that have failed.")
+		}
+	}
+}

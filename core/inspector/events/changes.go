@@ -1,0 +1,138 @@
+package events
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah/core/audit"
+	"github.com/jatah-io/jatah/core/inspector/display"
+	"github.com/jatah-io/jatah/core/parts"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/logging"
+	"github.com/jatah-io/jatah/internal/lib/wire"
+)
+
+const (
+	changesTopic   = "jatah.changes"
+	changesTimeout = time.Second            // timeout for broadcasting changes
+	flushTimeout   = 200 * time.Millisecond // how long a closing node waits until its last changes are sent
+	maxKeyText     = 120                    // bytes of a key in the text of an event
+)
+
+// NoteChange logs a change and adds it to the events of all members, attributed to the actor of ctx (see
+// [audit.WithActor]). The broadcast is asynchronous and best effort: an unreachable member misses the event.
+func (r *Recorder) NoteChange(ctx context.Context, c audit.Change) {
+	who := audit.Actor(ctx, r.parts.Name)
+	attributes := []any{"action", c.Action, "by", who}
+	var what []string
+	if c.Limit != "" {
+		attributes = append(attributes, "limit", audit.Printable(c.Limit))
+		what = append(what, "limit "+strconv.Quote(c.Limit))
+	}
+	if c.Key != "" {
+		key := quoteKey(c.Key)
+		attributes = append(attributes, "key", audit.Printable(strings.Join(inspect.SplitKey(c.Key), " ")))
+		what = append(what, "key "+display.Truncate(key, maxKeyText))
+	}
+	if c.Text != "" {
+		attributes = append(attributes, "what", audit.Printable(c.Text))
+		what = append(what, c.Text)
+	}
+	logging.Audit(r.parts.Logger).InfoContext(ctx, "admin change", attributes...)
+
+	text := fmt.Sprintf("%s by %s: %s", c.Action, who, strings.Join(what, ", "))
+	e := changeEvent{Kind: display.Truncate(c.Action, maxEventWord),
+		Text: display.Truncate(audit.Printable(text), MaxEventText)}
+	r.events.noteChange(r.parts.Name, e)
+	if r.parts.Cluster != nil {
+		r.changes.send(r.parts, e)
+	}
+}
+
+// quoteKey puts each part of a key in quotes.
+func quoteKey(key string) string {
+	var parts []string
+	for _, part := range inspect.SplitKey(key) {
+		parts = append(parts, strconv.Quote(part))
+	}
+	return strings.Join(parts, " ")
+}
+
+// changeEvent is the event of a change, as it travels to the other members.
+type changeEvent struct{ Kind, Text string }
+
+type changesRequest struct {
+	Changes []changeEvent
+	Node    string // where they were made, which is not the sender if a server relays them
+}
+
+// handleChanges adds the changes of another member to the event log.
+func (r *Recorder) handleChanges(_ context.Context, _ string, request []byte) ([]byte, error) {
+	var q changesRequest
+	if err := wire.Unmarshal(request, &q); err != nil {
+		return nil, err
+	}
+	if q.Node == r.parts.Name {
+		return nil, nil // NoteChange has noted them
+	}
+	for _, e := range q.Changes {
+		r.events.noteChange(q.Node, e)
+	}
+	return nil, nil
+}
+
+// changeSender broadcasts changes. Only one batch is in flight at a time, which preserves their order.
+type changeSender struct {
+	mu      sync.Mutex
+	pending []changeEvent // at most MaxChanges, which is all that a member retains and fits into one request
+	sending chan struct{} // closed when all is sent; nil while idle
+}
+
+func (s *changeSender) send(node *parts.Node, e changeEvent) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pending = appendNewest(s.pending, e, MaxChanges)
+	if s.sending == nil {
+		s.sending = make(chan struct{})
+		go s.run(node)
+	}
+}
+
+func (s *changeSender) run(node *parts.Node) {
+	for changes := s.next(); changes != nil; changes = s.next() {
+		ctx, cancel := context.WithTimeout(context.Background(), changesTimeout)
+		node.Topics.CallAll(ctx, changesTopic, wire.Marshal(changesRequest{changes, node.Name}))
+		cancel()
+	}
+}
+
+// next takes the pending changes. If there are none, it returns nil and ends the sending.
+func (s *changeSender) next() []changeEvent {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	changes := s.pending
+	s.pending = nil
+	if changes == nil {
+		close(s.sending)
+		s.sending = nil
+	}
+	return changes
+}
+
+// flush waits briefly for pending changes, because an application may close its node right after a change.
+func (s *changeSender) flush() {
+	s.mu.Lock()
+	sending := s.sending
+	s.mu.Unlock()
+	if sending == nil {
+		return
+	}
+	select {
+	case <-sending:
+	case <-time.After(flushTimeout):
+	}
+}

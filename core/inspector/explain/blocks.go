@@ -1,0 +1,98 @@
+package explain
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/jatah-io/jatah/core/internal/published"
+	"github.com/jatah-io/jatah/core/parts"
+	"github.com/jatah-io/jatah/internal/lib/cidr"
+	"github.com/jatah-io/jatah/internal/lib/keys"
+	"github.com/jatah-io/jatah/internal/lib/wire"
+	"github.com/jatah-io/jatah/internal/spec"
+)
+
+// widthsTopic asks a node for the [parts.KeyForm] of its rules under a limit. The request is the limit's name.
+const widthsTopic = "jatah.widths"
+
+// UnmatchedBlocks yields the index and a [*spec.OverrideError] for each block that can match no key of the rules that
+// use a limit, and for each new override of a credential that the rules hash. It asks the other nodes, because an
+// operator calls a server, and the rules may be those of its instances. A key that is in use is accepted in any case,
+// since callers can use a limit beside its rules. In an import, only blocks are checked, because a restored cluster has
+// no keys in use yet.
+func (x *Explainer) UnmatchedBlocks(
+	ctx context.Context, limit string, all []spec.Override, isImport bool,
+) iter.Seq2[int, error] {
+	return func(yield func(int, error) bool) {
+		rules := x.parts.KeyForms.Of(limit)
+		missesAddress := func(o spec.Override) bool {
+			return o.Block && cidr.Parse(o.Key).IsValid() && (!rules.HasWidths || whyUnmatched(rules.Widths, o.Key) != "")
+		}
+		missesDigest := func(o spec.Override) bool {
+			return (o.Block || !isImport) && !rules.Plain && x.isNewUnhashedKey(limit, o)
+		}
+		if !slices.ContainsFunc(all, missesAddress) && !slices.ContainsFunc(all, missesDigest) {
+			return // the rules of other nodes can only add keys
+		}
+		rules = x.collectWidths(ctx, limit)
+		for i, o := range all {
+			var reason string
+			switch {
+			case rules.HasWidths && missesAddress(o):
+				reason = fmt.Sprintf("a block of %s cannot match, because the rules of %q %s",
+					o.Key, limit, whyUnmatched(rules.Widths, o.Key))
+			case rules.Hashed && missesDigest(o): // the key is probably a credential, so the error must not repeat it
+				reason = fmt.Sprintf("this key cannot match, because the rules of %q hash their keys; "+
+					"give its SHA-256 digest in hexadecimal, or add --hash to the command", limit)
+			}
+			if reason != "" && !x.probe(ctx, limit, o.Key).InUse && !yield(i, spec.BadOverrideKey(reason)) {
+				return
+			}
+		}
+	}
+}
+
+// isNewUnhashedKey reports whether o names a key that has no such entry yet, and that no rule with a hashed key gives
+// to a request. Such a rule counts a request without the credential, and a preflight, by a word and the address.
+func (x *Explainer) isNewUnhashedKey(limit string, o spec.Override) bool {
+	parts := keys.Split(keys.Unclaimed(o.Key))
+	byAddress := cidr.Parse(o.Key).IsValid() || parts[0] == "no-key" || parts[0] == "preflight"
+	return o.Key != "" && !byAddress && !slices.ContainsFunc(parts, keys.IsDigest) &&
+		x.parts.Overrides.Get(published.OverrideName(limit, o)) == nil
+}
+
+// whyUnmatched ends a sentence about rules whose keys a block of an address or a network misses, or returns "".
+func whyUnmatched(w cidr.Widths, key string) string {
+	target := cidr.Parse(key)
+	counted := w.Counted(target.Addr())
+	_, isNetwork := cidr.Network(key)
+	switch {
+	case w == cidr.Widths{}:
+		return "have no address in their keys; block it under a limit that counts by address"
+	case counted.Bits() < target.Bits():
+		return fmt.Sprintf("count it as %s; block that network", counted)
+	case !isNetwork && key != target.Addr().String(): // an address is compared as text
+		return fmt.Sprintf("write it as %s; block that key", target.Addr())
+	}
+	return ""
+}
+
+// collectWidths returns the form of the keys under the rules of all nodes that respond.
+func (x *Explainer) collectWidths(ctx context.Context, limit string) parts.KeyForm {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	all := x.parts.KeyForms.Of(limit)
+	for _, r := range x.parts.Topics.CallAll(ctx, widthsTopic, []byte(limit)) {
+		var other parts.KeyForm
+		if r.Err == nil && wire.Unmarshal(r.Body, &other) == nil {
+			all = all.Join(other)
+		}
+	}
+	return all
+}
+
+func (x *Explainer) handleWidths(_ context.Context, _ string, limit []byte) ([]byte, error) {
+	return wire.Marshal(new(x.parts.KeyForms.Of(string(limit)))), nil
+}

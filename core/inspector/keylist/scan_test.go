@@ -1,0 +1,64 @@
+package keylist
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/jatah-io/jatah/core/inspector/members"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/lib/keys"
+	"github.com/jatah-io/jatah/internal/lib/keyscan"
+	"github.com/jatah-io/jatah/test/kit/testparts"
+)
+
+func TestASearchFindsWholePartsInAllLimits(t *testing.T) {
+	c := testparts.Standalone(t)
+	sc := New(c, members.New(c))
+	var want []keyscan.Name
+	for _, limit := range []string{"a", "b"} {
+		l := testparts.Define(t, c, limit)
+		for _, key := range []string{"bob", "bobby", keys.Join("org", "bob"), keys.Join("org", "bobby")} {
+			hybrid.Correction{N: 1}.Apply(t.Context(), hybrid.Receipt{Limiter: l, Key: key})
+		}
+		want = append(want, keyscan.Name{Limit: limit, Key: keys.Join("org", "bob")},
+			keyscan.Name{Limit: limit, Key: "bob"})
+	}
+	for _, count := range []int{3, 4} {
+		s := sc.ScanAll(t.Context(), ScanRequest{Text: "bob", Whole: true, Count: count})
+		var got []keyscan.Name
+		for _, k := range s.Keys {
+			got = append(got, k.Name)
+		}
+		more := s.Last.Key != ""
+		if !slices.Equal(got, want[:count]) || more != (count < len(want)) {
+			t.Errorf("at most %d: %q, more: %v", count, got, more)
+		}
+	}
+}
+
+func TestLaterPagesShareAScan(t *testing.T) {
+	const total, count = 3000, 10
+	c := testparts.Standalone(t)
+	l := testparts.Define(t, c, "a")
+	var want, got []string
+	for i := range total {
+		want = append(want, fmt.Sprintf("%04d", i))
+		hybrid.Correction{N: 1}.Apply(t.Context(), hybrid.Receipt{Limiter: l, Key: want[i]})
+	}
+	matches := 0
+	q := keyscan.Query{Count: count, Listing: new(keyscan.Listing), Match: func(string) bool { matches++; return true }}
+	for more := true; more; more = q.After != (keyscan.Name{}) {
+		page, err := c.Engine.Scan(t.Context(), q)
+		if err != nil || len(page.Keys) != count {
+			t.Fatalf("after %q: %d keys (%v), want %d", q.After, len(page.Keys), err, count)
+		}
+		for _, k := range page.Keys {
+			got = append(got, k.Name.Key)
+		}
+		q.After = page.Last
+	}
+	if !slices.Equal(got, want) || matches > 5*total {
+		t.Errorf("got %d keys in %d matches, want each of %d once, in order, in a few matches", len(got), matches, total)
+	}
+}

@@ -1,0 +1,179 @@
+// Package members describes the cluster as one node sees it: its members, its leader and its lease. It combines what
+// the engine knows from the membership view with what the cluster knows from gossip.
+package members
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/core/parts"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/errtext"
+	"github.com/jatah-io/jatah/internal/lib/wire"
+)
+
+// Directory describes the members of a node's cluster. It is safe for concurrent use.
+type Directory struct {
+	parts *parts.Node
+}
+
+// New creates the directory of a node, and serves the requests of stateless members for it.
+func New(c *parts.Node) *Directory {
+	d := &Directory{parts: c}
+	c.Topics.Handle(infoTopic, d.handleInfo)
+	return d
+}
+
+// CountStateful returns the number of stateful members in the membership view.
+func CountStateful(i inspect.Info) int { return i.K - i.Instances }
+
+// Info implements [inspect.Node].
+func (d *Directory) Info() inspect.Info {
+	h := d.parts.Engine.Info()
+	i := inspect.Info{Node: d.parts.Name, Partitions: h.Partitions, K: h.MemberCount, Leader: h.Leader, Epoch: h.Epoch,
+		Lease: h.Lease, HandoffTimeout: h.HandoffTimeout, Grace: neverIfNegative(h.Grace), Handoffs: h.Handoffs,
+		UnderReplicated: d.parts.Engine.UnderReplicated(), Loss: inspect.Loss(d.parts.Engine.Loss())}
+	if err := d.parts.Ready(); err != nil {
+		i.Reason = errtext.Message(err)
+	} else {
+		i.Ready = true
+	}
+	if d.parts.Cluster == nil {
+		i.Members = []inspect.MemberInfo{{Name: d.parts.Name, HTTP: d.parts.HTTP, Version: d.parts.Version,
+			State: inspect.Alive, Self: true,
+			Incarnation: fmt.Sprintf("%016x", h.Process), Partitions: h.Partitions, InView: true, Leased: true}}
+		i.Leader = d.parts.Name
+		i.Epoch = 0
+		i.Lease = bucket.Never
+		return i
+	}
+	v := d.parts.Cluster.View()
+	stateful := 0
+	for _, m := range h.Members {
+		if m.InView && !m.Stateless {
+			stateful++
+		}
+		x := d.member(v, m)
+		_, connected := v.Member(m.Name)
+		if alive := x.State == inspect.Alive && connected; alive || !x.IsInstance {
+			i.Members = append(i.Members, x)
+		}
+	}
+	if stateful > 0 { // a stateless node knows how many others there are, but not their names
+		i.Instances = i.K - stateful
+	}
+	slices.SortFunc(i.Members, compareMembers)
+	return i
+}
+
+func compareMembers(a, b inspect.MemberInfo) int { return strings.Compare(a.Name, b.Name) }
+
+const (
+	infoTopic = "jatah.info"
+	// infoTimeout bounds how long a dead server delays ClusterInfo.
+	infoTimeout = time.Second
+)
+
+// infoResponse is the part of a server's Info that a stateless node lacks.
+type infoResponse struct {
+	Members               []memberResponse
+	HandoffTimeout, Grace time.Duration
+}
+
+type memberResponse struct {
+	Info  inspect.MemberInfo
+	Since int64 // Info.Since in Unix milliseconds, because package wire omits a time.Time
+}
+
+// ClusterInfo is like Info, but a stateless node adds what only its servers know: the other stateless members, the
+// servers that have failed or left, and the timeouts. If no server responds, the result is that of Info.
+func (d *Directory) ClusterInfo(ctx context.Context) inspect.Info {
+	if !d.parts.Stateless {
+		return d.Info()
+	}
+	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
+	defer cancel()
+	replies := d.parts.Topics.CallStateful(ctx, infoTopic, nil)
+	i := d.Info()
+	for _, r := range replies {
+		var a infoResponse
+		if r.Stateless || r.Err != nil || wire.Unmarshal(r.Body, &a) != nil {
+			continue
+		}
+		i.HandoffTimeout, i.Grace = a.HandoffTimeout, a.Grace
+		for _, theirs := range a.Members {
+			m := theirs.Info
+			m.Self, m.Since = false, time.UnixMilli(theirs.Since)
+			if at, listed := slices.BinarySearchFunc(i.Members, m, compareMembers); !listed {
+				i.Members = slices.Insert(i.Members, at, m)
+			} else if i.Members[at].Incarnation == "" { // this node knows only its name, from the membership view
+				i.Members[at] = m
+			}
+		}
+	}
+	return i
+}
+
+func (d *Directory) handleInfo(context.Context, string, []byte) ([]byte, error) {
+	i := d.Info()
+	a := infoResponse{HandoffTimeout: i.HandoffTimeout, Grace: i.Grace}
+	for _, m := range i.Members {
+		a.Members = append(a.Members, memberResponse{m, m.Since.UnixMilli()})
+	}
+	return wire.Marshal(&a), nil
+}
+
+func (d *Directory) member(v *cluster.View, m hybrid.MemberInfo) inspect.MemberInfo {
+	x := inspect.MemberInfo{Name: m.Name, State: inspect.Alive, Self: m.Name == d.parts.Name, Partitions: m.Partitions,
+		Unresponsive: m.Unresponsive, SinceContact: m.SinceContact, InView: m.InView,
+		Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, IsInstance: m.Stateless}
+	x.Zone = m.Zone
+	if c, ok := v.Member(m.Name); ok {
+		x.Addr = c.Addr
+		x.HTTP = c.HTTP
+		x.Version = c.Version
+		x.Incarnation = fmt.Sprintf("%016x", c.Incarnation)
+		x.Protocol = int(c.Protocol)
+		x.Secrets = c.Secrets()
+		x.IsInstance = c.Stateless
+	}
+	if x.IsInstance && !x.Self { // it gets no regular heartbeats
+		x.Unresponsive, x.SinceContact, x.Leased = false, 0, x.InView
+	}
+	if m.Lost {
+		x.State = inspect.Failed
+		if m.Left {
+			x.State = inspect.Left
+		}
+		if j := slices.IndexFunc(v.Lost, func(l cluster.Lost) bool { return l.Name == m.Name }); j >= 0 {
+			lost := v.Lost[j]
+			x.Addr = lost.Addr
+			x.Since = lost.Since
+			x.Incarnation = fmt.Sprintf("%016x", lost.Incarnation)
+		}
+	}
+	return x
+}
+
+func neverIfNegative(d time.Duration) time.Duration {
+	if d < 0 {
+		return bucket.Never
+	}
+	return d
+}
+
+// StatefulNames returns the stateful members that gossip lists as alive, sorted.
+func StatefulNames(v *cluster.View) (names []string) {
+	for _, m := range v.Members {
+		if !m.Stateless {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}

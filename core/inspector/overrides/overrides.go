@@ -1,0 +1,136 @@
+// Package overrides lists the overrides that were set at run time, and says which of them have no effect. It reads only
+// this node's copy of them. Package registry sets and removes them.
+package overrides
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/core/internal/published"
+	"github.com/jatah-io/jatah/core/parts"
+	"github.com/jatah-io/jatah/internal/lib/errtext"
+	"github.com/jatah-io/jatah/internal/spec"
+)
+
+// Lister lists the overrides of a node. It is safe for concurrent use.
+type Lister struct {
+	parts *parts.Node
+}
+
+// New creates the lister of a node.
+func New(c *parts.Node) *Lister { return &Lister{parts: c} }
+
+// Override is an override that jatah.Node.SetOverride has set.
+type Override struct {
+	Limit string
+	spec.Override
+	By     string    // who set it: see audit.WithActor
+	At     time.Time // when it was set
+	Unused string    // why it has no effect on this node; empty if it has
+
+	Displaced *Override // the permanent override that applies when this one ends; may be nil
+}
+
+// Overrides lists the overrides of a limit that have not ended. "" stands for all limits. The list is sorted by limit,
+// and then by key or prefix. A prefix comes before a key of the same text, and a permanent override before the timed
+// one that has displaced it. It reads local state.
+func (l *Lister) Overrides(limit string) []Override {
+	return l.OverridesAfter(limit, Override{}, math.MaxInt).Overrides
+}
+
+// OverridePage is a part of the list of [Lister.Overrides].
+type OverridePage struct {
+	Overrides []Override
+	Total     int  // the length of the whole list
+	More      bool // others follow
+}
+
+// OverridesAfter returns up to count entries of [Lister.Overrides] that follow after. That override need not exist
+// any more. The zero Override stands for the beginning.
+func (l *Lister) OverridesAfter(limit string, after Override, count int) (page OverridePage) {
+	last := &published.Override{Limit: after.Limit, Override: after.Override}
+	all, timed := l.parts.Overrides.Sorted(limit)
+	now := time.Now()
+	page.Total = len(all) - len(timed)
+	for range live(timed, now) {
+		page.Total++
+	}
+	start, _ := slices.BinarySearchFunc(all, last, (*published.Override).Compare)
+	for o := range live(all[start:], now) {
+		if o.Compare(last) <= 0 {
+			continue
+		}
+		if page.More = len(page.Overrides) >= count; page.More {
+			break
+		}
+		page.Overrides = append(page.Overrides, l.DescribeOverride(o))
+	}
+	return page
+}
+
+// LiveOverrides yields the overrides that Overrides lists, without the cost of DescribeOverride.
+func (l *Lister) LiveOverrides(limit string) iter.Seq[*published.Override] {
+	all, _ := l.parts.Overrides.Sorted(limit)
+	return live(all, time.Now())
+}
+
+// live yields the overrides of some entries that have not ended.
+func live(entries []*published.Override, now time.Time) iter.Seq[*published.Override] {
+	return func(yield func(*published.Override) bool) {
+		for _, entry := range entries {
+			for o := range entry.InForce(now).Both() {
+				if !yield(o) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Override finds the override in force with the Key, Prefix and Block of o. It reads local state.
+func (l *Lister) Override(limit string, o spec.Override) (Override, bool) {
+	found := l.parts.Overrides.Get(published.OverrideName(limit, o)).InForce(time.Now())
+	if found == nil {
+		return Override{}, false
+	}
+	return l.DescribeOverride(found), true
+}
+
+// DescribeOverride copies a stored override, and checks whether it has an effect on this node.
+func (l *Lister) DescribeOverride(o *published.Override) Override {
+	out := Override{Limit: o.Limit, Override: o.Override, By: o.By, At: o.At}
+	out.Rates = slices.Clone(o.Rates)
+	if o.Displaced() != nil {
+		out.Displaced = new(l.DescribeOverride(o.Displaced()))
+	}
+	if err := l.CheckEffect(o); err != nil {
+		out.Unused = errtext.Message(err)
+	} else if timed := l.displacing(o); timed != nil {
+		out.Unused = fmt.Sprintf("a timed %s applies until %s UTC", spec.Kind(o.Block), timed.Until.Format(time.DateTime))
+	}
+	return out
+}
+
+var errNoLimit = errors.New("this node has no limit of this name")
+
+// CheckEffect returns an error if an override does not fit this node's definition of its limit.
+func (l *Lister) CheckEffect(o *published.Override) error {
+	limit, ok := l.parts.Engine.Lookup(o.Limit)
+	if !ok {
+		return errNoLimit
+	}
+	return limit.CheckEffect(o.Override)
+}
+
+// displacing returns the timed override that applies in place of o, or nil.
+func (l *Lister) displacing(o *published.Override) *published.Override {
+	entry := l.parts.Overrides.Get(published.OverrideName(o.Limit, o.Override))
+	if entry.Displaced() != o || entry.Ended(time.Now()) || l.CheckEffect(entry) != nil {
+		return nil
+	}
+	return entry
+}

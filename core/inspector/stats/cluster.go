@@ -1,0 +1,125 @@
+package stats
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jatah-io/jatah/core/fanout"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/wire"
+)
+
+const (
+	statsTopic = "jatah.stats"
+	// statsBytes is the part of a response that the limits may fill.
+	statsBytes = fanout.MaxResponse * 3 / 4
+	// limitBytes bounds the encoded size of a LimitStats without its name: each number takes at most 9 bytes.
+	limitBytes = 8 + 9*(2*hybrid.Sources+7)
+	// maxLimitName bounds the name of a limit in another member's response, in bytes.
+	maxLimitName = 128
+)
+
+// ClusterStats is the result of [Collector.ClusterStats].
+type ClusterStats struct {
+	Nodes   []NodeStats // the members that responded, sorted by name
+	Missing []string    // stateful members that did not respond, or failed within Config.Grace; sorted
+}
+
+// NodeStats holds the statistics of one member.
+type NodeStats struct {
+	Node    string `msgpack:"-"`
+	Ready   bool
+	K       int          // the size of its membership view
+	Omitted int          // the number of little-used limits that did not fit into the response
+	Stats   FullStats    // in ClusterStats, without Memory, Ticks, Histogram.Fine and the maps
+	Loss    inspect.Loss // as in inspect.Info
+}
+
+// ClusterStats collects the statistics of all members. It waits until all have responded or ctx ends, and for at most
+// 2 s if ctx has no deadline. The only error is jatah.ErrClosed.
+//
+// Counters restart at 0 with each process, so compute rates per node before you sum them. Each member reports about
+// 3000 limits at most.
+func (col *Collector) ClusterStats(ctx context.Context) (ClusterStats, error) {
+	if col.parts.Leaving.Load() {
+		return ClusterStats{}, hybrid.ErrClosed
+	}
+	var c ClusterStats
+	for _, r := range col.parts.Topics.CallAll(ctx, statsTopic, nil) {
+		var s NodeStats
+		err := r.Err
+		if err == nil {
+			s, err = readStats(r.Node, r.Body)
+		}
+		if err == nil {
+			c.Nodes = append(c.Nodes, s)
+		} else {
+			c.Missing = append(c.Missing, r.Node)
+		}
+	}
+	return c, nil
+}
+
+// NodeStats returns this node's entry of ClusterStats, with all fields.
+func (col *Collector) NodeStats() NodeStats {
+	h := col.parts.Engine.Info()
+	return NodeStats{Node: col.parts.Name, Ready: col.parts.Ready() == nil, K: h.MemberCount, Stats: col.FullStats(),
+		Loss: inspect.Loss(col.parts.Engine.Loss())}
+}
+
+// handleStats sends this node's statistics. It ignores the request, which later versions may use.
+func (col *Collector) handleStats(context.Context, string, []byte) ([]byte, error) {
+	s := col.NodeStats()
+	s.Stats.Forward.Latency.Fine = nil // it would rarely fit into a packet
+	if limits := s.Stats.Limits; fitting(limits) < len(limits) {
+		slices.SortStableFunc(limits, func(a, b inspect.LimitStats) int { return cmp.Compare(Decisions(&b), Decisions(&a)) })
+		s.Stats.Limits = limits[:fitting(limits)]
+		s.Omitted = len(limits) - len(s.Stats.Limits)
+		slices.SortFunc(s.Stats.Limits, compareNames)
+	}
+	return wire.Marshal(&s), nil
+}
+
+// fitting returns how many of the first limits fit into a response.
+func fitting(limits []inspect.LimitStats) int {
+	size := 0
+	for i := range limits {
+		size += len(limits[i].Name) + limitBytes
+		if size > statsBytes {
+			return i
+		}
+	}
+	return len(limits)
+}
+
+// Decisions returns the total of a limit's decisions.
+func Decisions(l *inspect.LimitStats) (n uint64) {
+	for source := range l.Allowed {
+		n += l.Allowed[source] + l.Denied[source]
+	}
+	return n
+}
+
+func compareNames(a, b inspect.LimitStats) int { return cmp.Compare(a.Name, b.Name) }
+
+// readStats decodes and validates a response of handleStats.
+func readStats(node string, b []byte) (NodeStats, error) {
+	s := NodeStats{Node: node}
+	if err := wire.Unmarshal(b, &s); err != nil {
+		return NodeStats{}, fmt.Errorf("%w: malformed statistics: %w", fanout.ErrBadResponse, err)
+	}
+	if h := &s.Stats.Forward.Latency; len(h.Counts) != len(h.Bounds)+1 || !slices.IsSorted(h.Bounds) {
+		return NodeStats{}, fmt.Errorf("%w: malformed histogram", fanout.ErrBadResponse)
+	}
+	previous := ""
+	for _, l := range s.Stats.Limits {
+		if l.Name <= previous || len(l.Name) > maxLimitName {
+			return NodeStats{}, fmt.Errorf("%w: invalid or duplicate limit %.80q", fanout.ErrBadResponse, l.Name)
+		}
+		previous = l.Name
+	}
+	return s, nil
+}

@@ -1,0 +1,51 @@
+package core
+
+import (
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/internal/lib/logging"
+)
+
+// keyLogs is the state of the goroutine that writes the logs of denials and of usage.
+type keyLogs struct {
+	stop    chan struct{}
+	running sync.WaitGroup
+}
+
+// startKeyLogs turns on the logs that the Config asks for.
+func (n *Node) startKeyLogs() {
+	if n.cfg.LogDenials {
+		n.parts.Engine.LogDenials(logging.Direct(n.cfg.Logger))
+	}
+	if n.cfg.LogUsage {
+		n.parts.Engine.LogUsage(logging.Direct(n.cfg.Logger))
+	}
+	n.keyLogs.stop = make(chan struct{})
+	if n.cfg.LogDenials || n.cfg.LogUsage {
+		n.keyLogs.running.Go(n.writeKeyLogs)
+	}
+}
+
+// writeKeyLogs flushes the logs at each full minute, until closeKeyLogs. While the logger blocks, the sums grow.
+func (n *Node) writeKeyLogs() {
+	engine := n.parts.Engine
+	for {
+		now := engine.Now()
+		end := clock.At(now.Time().Truncate(time.Minute).Add(time.Minute))
+		select {
+		case <-n.keyLogs.stop:
+			return
+		case <-time.After(end.Sub(now)):
+		}
+		engine.FlushLogs(max(end, clock.At(engine.Now().Time().Truncate(time.Minute)))) // the clock may have jumped
+	}
+}
+
+// closeKeyLogs writes the records of the last minute. The engine must be closed.
+func (n *Node) closeKeyLogs() {
+	close(n.keyLogs.stop)
+	n.keyLogs.running.Wait() // for the records of the previous minute
+	n.parts.Engine.CloseLogs()
+}

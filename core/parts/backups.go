@@ -1,0 +1,110 @@
+package parts
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jatah-io/jatah/core/nodeerr"
+	"github.com/jatah-io/jatah/internal/lib/errtext"
+	"github.com/jatah-io/jatah/internal/lib/wire"
+)
+
+// A rolling restart stops the next node as soon as this one is ready. Any partition may have a new backup by then, also
+// between two other members, and it would lose the records that are not copied yet. So a node that has joined polls
+// all members for their under-replicated partitions, and becomes ready when there are none.
+
+const (
+	backupsTopic = "jatah.backups"
+	// maxBackupWait bounds the wait, because a backup that is full or unreachable must not block a deployment.
+	maxBackupWait = time.Minute
+	// backupPoll is the interval between two requests to a member, and backupTimeout the timeout of each.
+	backupPoll    = 100 * time.Millisecond
+	backupTimeout = time.Second
+)
+
+// backupStatus is one member's response on backupsTopic.
+type backupStatus struct {
+	Epoch           uint64 // of its membership view
+	UnderReplicated int
+}
+
+// ServeBackups lets other members query the state of this node's backups. Call it before the node joins.
+func (n *Node) ServeBackups() {
+	n.Topics.Handle(backupsTopic, func(context.Context, string, []byte) ([]byte, error) {
+		epoch := n.Engine.Info().Epoch // read first, so that the count is never of an older view
+		return wire.Marshal(&backupStatus{Epoch: epoch, UnderReplicated: n.Engine.UnderReplicated()}), nil
+	})
+}
+
+// awaitBackups returns when no partition of the cluster is under-replicated, or after maxBackupWait, or when done is
+// closed. It also returns in an outage, because this node may then be the only one that still serves.
+func (n *Node) awaitBackups(done <-chan struct{}) {
+	ctx, cancel := context.WithTimeout(context.Background(), maxBackupWait)
+	defer cancel()
+	confirmed := map[string]uint64{}
+	for ctx.Err() == nil && n.Engine.HadLease(outageAfter) {
+		err := n.checkBackups(ctx, confirmed)
+		if err == nil {
+			return
+		}
+		if ctx.Err() == nil { // a request that the deadline has interrupted says nothing about the member
+			n.backupWait.Store(&err)
+		}
+		select {
+		case <-time.After(backupPoll):
+		case <-ctx.Done():
+		case <-done:
+			return
+		}
+	}
+	n.Logger.Warn("ready without complete backups", "reason", errtext.Message(n.whyNotReplicated()))
+}
+
+// whyNotReplicated says what awaitBackups is waiting for.
+func (n *Node) whyNotReplicated() error {
+	if err := n.Cluster.View().LinkErr; err != nil {
+		return nodeerr.Explain(nodeerr.ErrAwaitsBackups, "waiting for backups: %w", err)
+	}
+	if why := n.backupWait.Load(); why != nil {
+		return nodeerr.Explain(nodeerr.ErrAwaitsBackups, "waiting for backups: %w", *why)
+	}
+	return nodeerr.Explain(nodeerr.ErrAwaitsBackups, "waiting for backups")
+}
+
+// checkBackups returns nil if all members have complete backups in this node's membership view. It stops at the first
+// member that has not. confirmed holds, by member, the epoch in which it need not be polled again. So a large
+// cluster that starts at once sends about one request for each pair of members.
+func (n *Node) checkBackups(ctx context.Context, confirmed map[string]uint64) error {
+	own := n.Engine.Health()
+	// The members of a new cluster do not wait for backups. All of them would wait at once, so none would get traffic.
+	if own.Epoch == 1 {
+		return nil
+	}
+	for _, member := range own.Members {
+		if confirmed[member] == own.Epoch {
+			continue
+		}
+		status, err := n.fetchBackups(ctx, member)
+		switch {
+		case err != nil:
+			return fmt.Errorf("%s does not respond", member)
+		case status.Epoch != own.Epoch:
+			return fmt.Errorf("%s has a different membership view", member)
+		case status.UnderReplicated > 0:
+			return fmt.Errorf("%s has %d under-replicated partitions", member, status.UnderReplicated)
+		}
+		confirmed[member] = own.Epoch
+	}
+	return nil
+}
+
+func (n *Node) fetchBackups(ctx context.Context, member string) (status backupStatus, err error) {
+	ctx, cancel := context.WithTimeout(ctx, backupTimeout)
+	defer cancel()
+	answer, err := n.Topics.Call(ctx, member, backupsTopic, nil)
+	if err == nil {
+		err = wire.Unmarshal(answer, &status)
+	}
+	return status, err
+}

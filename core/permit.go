@@ -1,0 +1,76 @@
+package core
+
+import (
+	"context"
+	"sync"
+	"time"
+	"weak"
+)
+
+// Permits is a list of permits that are renewed as long as the work runs, however long that is. Nil is the empty list.
+type Permits struct {
+	limiter *Limiter
+	next    *Permits
+
+	mu     sync.Mutex
+	hold   weak.Pointer[Hold] // see expireWithout; zero before that call
+	permit *Permit            // nil: given back
+	timer  *time.Timer
+}
+
+// with returns the list with one more permit of a limit, and starts to renew that permit.
+func (h *Permits) with(p *Permit, l *Limiter) *Permits {
+	first := &Permits{limiter: l, next: h, permit: p}
+	first.mu.Lock()
+	defer first.mu.Unlock()
+	first.timer = time.AfterFunc(first.renewIn(), first.renew)
+	return first
+}
+
+// expireWithout ends the renewals once the program has lost a Hold, and so can never release the permits.
+func (h *Permits) expireWithout(hold *Hold) {
+	for ; h != nil; h = h.next {
+		h.mu.Lock()
+		h.hold = weak.Make(hold)
+		h.mu.Unlock()
+	}
+}
+
+// renewIn returns the time to the next renewal, which leaves room for two more tries. It reads the current TTL, because
+// the limit may change while the work runs.
+func (h *Permits) renewIn() time.Duration {
+	return max(h.limiter.Current().TTL/3, time.Millisecond)
+}
+
+func (h *Permits) renew() {
+	h.mu.Lock()
+	p, lost := h.permit, h.hold != weak.Pointer[Hold]{} && h.hold.Value() == nil
+	h.mu.Unlock()
+	if p == nil || lost {
+		return
+	}
+	// Renew does not revive a permit that was released meanwhile.
+	left, _ := p.Renew(context.Background(), 0) // left is 0 after an error
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.permit == nil {
+		return
+	}
+	// The work runs on even if an outage or a pause of this process has cost it the permit, so it must still count.
+	if left < h.limiter.Current().TTL {
+		p.Restore() // under h.mu, so that a release can only come afterwards
+	}
+	h.timer.Reset(h.renewIn())
+}
+
+// Release returns all permits. It may be called again.
+func (h *Permits) Release() {
+	for ; h != nil; h = h.next {
+		h.mu.Lock()
+		p := h.permit
+		h.permit = nil
+		h.timer.Stop()
+		h.mu.Unlock()
+		_ = p.Release(context.Background()) // an error means that it has expired; a nil permit holds nothing
+	}
+}

@@ -1,0 +1,33 @@
+package upgrade
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"io"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// No payload makes an upgrade panic. What the upgrades of real files contain is tested in server/test/stored.
+func FuzzUpgrade(f *testing.F) {
+	paths, _ := filepath.Glob("../../../server/test/stored/testdata/v[234]*/state/n1/*")
+	if len(paths) == 0 {
+		f.Fatal("no files of former releases")
+	}
+	for _, path := range paths {
+		file, err := os.ReadFile(path)
+		if err != nil {
+			f.Fatal(err)
+		}
+		if _, payload, _ := bytes.Cut(file[:len(file)-sha256.Size], []byte("\n")); len(payload) < 4096 {
+			f.Add(payload)
+		}
+	}
+	f.Fuzz(func(_ *testing.T, payload []byte) {
+		for version := 1; version <= 4; version++ {
+			_ = State(version, io.NewSectionReader(bytes.NewReader(payload), 0, int64(len(payload))), io.Discard, Losses{})
+			_, _ = Limits(version, false, [][]byte{payload}, Losses{})
+		}
+	})
+}

@@ -1,0 +1,51 @@
+package render
+
+import (
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"github.com/jatah-io/jatah/core"
+)
+
+// Fixed is a limit's definition with the header values that depend only on it. Use FixedOf. It is immutable.
+type Fixed struct {
+	*core.KeyLimit
+	item   string // the RateLimit member up to "r="
+	policy string // the RateLimit-Policy list
+	limit  string // X-RateLimit-Limit
+}
+
+// FixedOf renders a definition as it holds for a key.
+func FixedOf(l *core.KeyLimit) *Fixed {
+	return &Fixed{
+		KeyLimit: l,
+		item:     string(appendItemName(nil, l.Name)),
+		policy:   string(AppendPolicy(nil, l)),
+		limit:    strconv.FormatInt(l.Capacity, 10),
+	}
+}
+
+// maxCached bounds a Cache. It is far above a node's usual number of plans.
+const maxCached = 1024
+
+// Cache holds a value for each definition. The zero value is ready and safe for concurrent use.
+type Cache[T any] struct {
+	all sync.Map // of *core.KeyLimit to *T
+	n   atomic.Int64
+}
+
+// Of returns the cached value for a definition. It calls build on a miss.
+func (c *Cache[T]) Of(l *core.KeyLimit, build func(*core.KeyLimit) *T) *T {
+	if x, ok := c.all.Load(l); ok {
+		return x.(*T)
+	}
+	// The cache never learns that a definition was replaced, so it drops everything when it is full.
+	if c.n.Add(1) > maxCached {
+		c.all.Clear()
+		c.n.Store(1)
+	}
+	x := build(l)
+	c.all.Store(l, x)
+	return x
+}

@@ -1,0 +1,37 @@
+// Package testparts starts the core of a node, for the tests of the packages from which a node is built. Those tests
+// cannot start a whole node, because that would be an import cycle.
+package testparts
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/core/fanout"
+	"github.com/jatah-io/jatah/core/parts"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/spec"
+)
+
+// Standalone returns the core of a ready node named n1, with a running engine and no cluster.
+func Standalone(t *testing.T) *parts.Node {
+	c := &parts.Node{Name: "n1", Logger: slog.New(slog.DiscardHandler), Started: time.Now(),
+		WaitEnded: make(chan struct{})}
+	close(c.WaitEnded) // as for any standalone node
+	c.Topics = fanout.New("n1", c.Leaving.Load)
+	c.Engine = hybrid.New(hybrid.Config{Node: "n1"})
+	c.Engine.Run()
+	t.Cleanup(c.Engine.Close)
+	return c
+}
+
+// Define adds a limit of 5 an hour.
+func Define(t *testing.T, c *parts.Node, name string) *hybrid.Limiter {
+	t.Helper()
+	l, err := c.Engine.Define(spec.Spec{Name: name, Rate: bucket.Per(5, time.Hour), Burst: 5})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
