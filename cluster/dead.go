@@ -42,7 +42,7 @@ func (t *processInfo) dead() bool           { return !t.died.IsZero() }
 // announced that it left, or it was removed with Forget. Neither a timeout nor a new process of the same name at
 // another address is proof, and nor is a refusal for a process that needs a tunnel: its address may be that of a proxy,
 // which refuses connections while it restarts. Dead takes at most 300 ms, and returns false for an unknown process.
-// A stateless node neither probes nor can be probed, so it knows only of servers that have left.
+// An instance neither probes nor can be probed, so it knows only of servers that have left.
 //
 // Call it only for a process that is already unresponsive, because a firewall that refuses connections looks like a
 // crash. A dead member is lost in this node's next view. The proof holds until the process is seen again.

@@ -56,7 +56,7 @@ func TestLookupsThatHangAreBounded(t *testing.T) {
 	})
 }
 
-func TestAStatelessNodeRemembersItsServersWhileDNSIsDown(t *testing.T) {
+func TestAnInstanceRemembersItsServersWhileDNSIsDown(t *testing.T) {
 	for _, seconds := range []int32{0, 3600} {
 		inBubble(t, func(_ *testing.T, w *world) {
 			dns := &slowDNS{}

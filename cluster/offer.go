@@ -7,7 +7,7 @@ import (
 )
 
 // The two ends of a stream tell each other about their limits. Each end makes an offer, which is the same on all of its
-// streams, and a server also gives each stateless node an answer of its own. This package does not read either. Only
+// streams, and a server also gives each instance an answer of its own. This package does not read either. Only
 // the latest value counts, and it is sent only when it changes.
 
 // SetOffer sets what this node tells the other end of each stream, now and when one connects: see [Cluster.Offer] and
@@ -32,7 +32,7 @@ func (c *Cluster) Offer(server string) []byte {
 	return nil
 }
 
-// Instance is a stateless node that has made an offer to this server.
+// Instance is an instance that has made an offer to this server.
 type Instance struct {
 	Process   uint64                // see Member.Process
 	Offer     unique.Handle[string] // interned, because a thousand instances of one program make the same offer
@@ -62,7 +62,7 @@ func (c *Cluster) SetAnswer(process uint64, b []byte) {
 	}
 }
 
-// Answers has one entry for each server to which this stateless node has a stream: what that server has passed to
+// Answers has one entry for each server to which this instance has a stream: what that server has passed to
 // [Cluster.SetAnswer], or nil. The caller must not modify the entries.
 func (c *Cluster) Answers() (all [][]byte) {
 	c.mu.Lock()
@@ -75,10 +75,10 @@ func (c *Cluster) Answers() (all [][]byte) {
 	return all
 }
 
-// Updates signals to one receiver that a server has got an offer, or that a stateless node has got an answer.
+// Updates signals to one receiver that a server has got an offer, or that an instance has got an answer.
 func (c *Cluster) Updates() <-chan struct{} { return c.updates }
 
-// noteOffer stores the offer of a stateless node, unless a newer stream has replaced the one that carried it.
+// noteOffer stores the offer of an instance, unless a newer stream has replaced the one that carried it.
 func (g *gossip) noteOffer(p *peer, conn *connection, b []byte) {
 	offer := unique.Make(string(b))
 	g.mu.Lock()

@@ -10,7 +10,7 @@ import (
 )
 
 // Servers that share an address but have not joined each other each admit the whole limit. They cannot know that, and
-// the dialer stops once it has all servers of one cluster. So a stateless node also surveys Config.Servers: it asks
+// the dialer stops once it has all servers of one cluster. So an instance also surveys Config.Servers: it asks
 // which process listens there. It opens no stream, which would carry limits and overrides between the clusters.
 
 const (

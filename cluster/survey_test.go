@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/test/kit/testlog"
 )
 
-func TestAStatelessNodeWarnsOfServersThatHaveNotJoined(t *testing.T) {
+func TestAnInstanceWarnsOfServersThatHaveNotJoined(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		w.start(1, w.joining("n1"))
 		n2 := w.start(2, w.joining("n2"))

@@ -38,7 +38,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 				// The counts do not depend on the notice. A member that has missed it only sees a failure instead.
 				log = log.With("not_notified", err)
 			}
-			if result == incomplete && !n.parts.Stateless && !n.hasSuccessor() {
+			if result == incomplete && !n.parts.IsInstance && !n.hasSuccessor() {
 				result = noSuccessor
 			}
 		}
@@ -106,7 +106,7 @@ func (n *Node) hasSuccessor() bool {
 	lost := n.parts.Cluster.View().Lost
 	return slices.ContainsFunc(n.parts.Engine.Info().Members, func(m hybrid.MemberInfo) bool {
 		hasLeft := slices.ContainsFunc(lost, func(l cluster.Lost) bool { return l.Name == m.Name && l.Left })
-		return m.Name != n.cfg.Node && m.InView && !m.Stateless && !m.Leaving && !hasLeft
+		return m.Name != n.cfg.Node && m.InView && !m.IsInstance && !m.Leaving && !hasLeft
 	})
 }
 
@@ -126,7 +126,7 @@ func (n *Node) logClose(log *slog.Logger, result handoffResult) {
 	switch {
 	case n.parts.State != nil && n.parts.State.AwaitsOthers():
 		text = "closed, and left the state files as they were"
-	case result == handedOver && n.parts.Stateless:
+	case result == handedOver && n.parts.IsInstance:
 		text = "closed, and left the counts with the servers, which have confirmed all usage"
 	case result == handedOver:
 		text = "closed, and handed the counts over to other nodes"
@@ -135,7 +135,7 @@ func (n *Node) logClose(log *slog.Logger, result handoffResult) {
 	case result == outsideCluster && n.parts.State == nil:
 		level, text = slog.LevelWarn, "closed outside its cluster, and discarded what the fallback has counted; "+
 			"to keep it, set StateDir (state_dir)"
-	case result == incomplete && n.parts.Stateless:
+	case result == incomplete && n.parts.IsInstance:
 		level, text = slog.LevelWarn, "closed, and discarded the usage that the servers have not confirmed"
 	case result == incomplete:
 		level, text = slog.LevelWarn, "closed before all counts were handed over; the other nodes use their backups"

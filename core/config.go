@@ -78,13 +78,13 @@ func (c Config) Secrets() [][]byte {
 }
 
 // Clustered reports whether the node is a member of a cluster. Otherwise it runs alone, without a network.
-func (c Config) Clustered() bool { return c.Bind != "" || c.Transport != nil || c.stateless() }
+func (c Config) Clustered() bool { return c.Bind != "" || c.Transport != nil || c.isInstance() }
 
 func (c Config) alone() bool { return !c.Clustered() }
 
-func (c Config) stateless() bool { return len(c.Servers) > 0 }
+func (c Config) isInstance() bool { return len(c.Servers) > 0 }
 
-// maxLabel is how many bytes of Config.Node a stateless node keeps, so that its name can take a suffix.
+// maxLabel is how many bytes of Config.Node an instance keeps, so that its name can take a suffix.
 const maxLabel = 100
 
 // withDefaults returns a checked copy. The packages that use the other fields know their defaults.
@@ -96,7 +96,7 @@ func (c Config) withDefaults() (Config, error) {
 		}
 		c.Node = host
 	}
-	if c.stateless() { // the suffix lets instances share a host name, or a whole Config
+	if c.isInstance() { // the suffix lets instances share a host name, or a whole Config
 		label := strings.ToValidUTF8(c.Node[:min(len(c.Node), maxLabel)], "")
 		c.Node = label + "-" + strings.ToLower(rand.Text()[:8])
 	}
@@ -161,7 +161,7 @@ func (c Config) checkServers() error {
 		{"Join", len(c.Join) > 0, "dials only those addresses"},
 		{"StateDir", c.StateDir != "", "has nothing to save"},
 	} {
-		if field.set && c.stateless() {
+		if field.set && c.isInstance() {
 			return fmt.Errorf("%w: a node with Servers keeps no counts, and %s; remove %s, and set it only on the servers",
 				cluster.ErrConfig, field.reason, field.name)
 		}
@@ -209,7 +209,7 @@ func (c Config) hybrid(net hybrid.Network, r ring.Config, maxMessage int) hybrid
 		Tick: c.SyncInterval, ForwardTimeout: c.ForwardTimeout,
 		HandoffTimeout: c.HandoffTimeout, Grace: engineGrace(c.Grace), Expect: c.Expect,
 		MaxKeys: c.MaxKeys, MaxMemory: c.MaxMemory, Overflow: overflow,
-		Stateless: c.stateless(), WAN: c.Profile == cluster.WAN, HasStateFiles: c.StateDir != "", Logger: c.Logger,
+		IsInstance: c.isInstance(), WAN: c.Profile == cluster.WAN, HasStateFiles: c.StateDir != "", Logger: c.Logger,
 	}
 }
 

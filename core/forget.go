@@ -19,7 +19,7 @@ const (
 	forgetTimeout = time.Second // for the response of one server
 )
 
-// forgetRequest asks a server to call Forget for a stateless node.
+// forgetRequest asks a server to call Forget for an instance.
 type forgetRequest struct{ Name, Actor string }
 
 // forgetResponse says why the server has not forgotten the member. It is zero after a success.
@@ -36,7 +36,7 @@ func (n *Node) Forget(ctx context.Context, name string) error {
 		return fmt.Errorf("%w: %q is this node", nodeerr.ErrAlive, name)
 	case n.parts.Cluster == nil:
 		return fmt.Errorf("%w; this node is standalone", errUnknownNode(name))
-	case n.cfg.stateless():
+	case n.cfg.isInstance():
 		return n.forgetAtServer(ctx, name)
 	}
 	v := n.parts.Cluster.View()
@@ -58,7 +58,7 @@ func (n *Node) Forget(ctx context.Context, name string) error {
 func (n *Node) forgetAtServer(ctx context.Context, name string) error {
 	request := wire.Marshal(&forgetRequest{Name: name, Actor: audit.Actor(ctx, n.parts.Name)})
 	for _, m := range n.parts.Cluster.View().Members {
-		if m.Stateless {
+		if m.IsInstance {
 			continue
 		}
 		attempt, cancel := context.WithTimeout(ctx, forgetTimeout)

@@ -6,7 +6,7 @@ import (
 	"github.com/jatah-io/jatah/test/kit/golden"
 )
 
-func TestGoldenOfStatelessNodes(t *testing.T) {
+func TestGoldenOfInstances(t *testing.T) {
 	golden.Value(t, "forget-topic", forgetTopic)
 	golden.Value(t, "forget-request", forgetRequest{Name: "n2", Actor: "ann"})
 	golden.Value(t, "forget-response", forgetResponse{Alive: true})

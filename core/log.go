@@ -15,7 +15,7 @@ func (n *Node) logStart() {
 	case n.cfg.alone():
 		log.Info("started alone, so limits apply to this process only; to share them, set Config.Servers " +
 			"(JATAH_CLUSTER_SERVERS), or Bind and Join (JATAH_CLUSTER_BIND, JATAH_CLUSTER_JOIN)")
-	case n.cfg.stateless():
+	case n.cfg.isInstance():
 		log.Info("started as an instance", "servers", n.cfg.Servers)
 	case n.parts.Joined(): // otherwise awaitCluster has logged a warning
 		log.Info("started as a peer", "address", n.Addr(), "join", n.cfg.Join,

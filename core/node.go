@@ -51,7 +51,7 @@ func (n *Node) Name() string { return n.cfg.Node }
 
 // Addr returns the address for the Config.Join of other nodes, or "" for a standalone node or an instance.
 func (n *Node) Addr() string {
-	if n.parts.Cluster == nil || n.cfg.stateless() {
+	if n.parts.Cluster == nil || n.cfg.isInstance() {
 		return ""
 	}
 	return n.parts.Cluster.Addr().String()
@@ -60,8 +60,8 @@ func (n *Node) Addr() string {
 // Ready returns nil if the node runs, and no longer waits for its cluster or for backups.
 func (n *Node) Ready() error { return n.parts.Ready() }
 
-// Stateless reports whether the node has Config.Servers.
-func (n *Node) Stateless() bool { return n.parts.Stateless }
+// IsInstance reports whether the node has Config.Servers.
+func (n *Node) IsInstance() bool { return n.parts.IsInstance }
 
 // AwaitsCluster reports whether this is a stateful node whose fallback may not decide yet, so that a late owner would
 // cause a denial, or that does not know yet whether its cluster makes up for an unusable state file. Only a server is
@@ -70,7 +70,7 @@ func (n *Node) AwaitsCluster() bool {
 	if n.parts.State != nil && n.parts.State.AwaitsOthers() {
 		return true
 	}
-	return !n.parts.Stateless && !n.parts.Engine.FallbackStarted()
+	return !n.parts.IsInstance && !n.parts.Engine.FallbackStarted()
 }
 
 // CutOff reports whether the node has lost its cluster, so that the limits' fallbacks decide all its requests.

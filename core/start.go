@@ -49,7 +49,7 @@ func Start(ctx context.Context, cfg Config, server ServerConfig) (*Node, error) 
 		_ = n.Close()
 		return nil, err
 	}
-	if cfg.stateless() { // it knows the leader now
+	if cfg.isInstance() { // it knows the leader now
 		n.registry.Learn()
 	}
 	n.logStart()
@@ -59,7 +59,7 @@ func Start(ctx context.Context, cfg Config, server ServerConfig) (*Node, error) 
 // awaitCluster waits until the node can decide, and lets the fallback decide if that takes beyond the deadline.
 func (n *Node) awaitCluster(ctx context.Context, deadline time.Time) error {
 	var timeout <-chan time.Time
-	if !n.cfg.stateless() { // the engine of an instance ends the wait by itself
+	if !n.cfg.isInstance() { // the engine of an instance ends the wait by itself
 		timeout = time.After(max(time.Until(deadline), bootstrapTimeout))
 	}
 	n.parts.AwaitJoin(ctx.Done(), timeout)
@@ -92,7 +92,7 @@ func open(ctx context.Context, cfg Config, server ServerConfig, embedded bool) (
 	if embedded {
 		joinTimeout = time.After(readyTimeout)
 	}
-	stateDirUnset := embedded && !cfg.stateless() && cfg.StateDir == "" // withDefaults empties "none"
+	stateDirUnset := embedded && !cfg.isInstance() && cfg.StateDir == "" // withDefaults empties "none"
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
@@ -138,7 +138,7 @@ func newNode(cfg Config, server ServerConfig) *Node {
 	n.parts = &parts.Node{
 		Name: cfg.Node, HTTP: cfg.HTTP, Version: server.Version, Logger: cfg.Logger,
 		SyncInterval: cfg.SyncInterval, HandoffTimeout: cfg.HandoffTimeout, Grace: cfg.Grace, Expect: cfg.Expect,
-		Stateless: cfg.stateless(), Started: time.Now(), WaitEnded: make(chan struct{}),
+		IsInstance: cfg.isInstance(), Started: time.Now(), WaitEnded: make(chan struct{}),
 	}
 	n.parts.Topics = fanout.New(cfg.Node, n.parts.Leaving.Load)
 	n.parts.Topics.Handle(forgetTopic, n.serveForget)
@@ -179,7 +179,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 			if n.parts.Engine != nil {
 				return n.followSettings(s)
 			}
-			if n.cfg.stateless() {
+			if n.cfg.isInstance() {
 				n.adoptSettings(s)
 			}
 			return n.openEngine(net, s.Ring, smallMessage)
@@ -188,7 +188,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 			n.parts.Cluster = c
 			n.parts.Topics.Connect(c)
 			n.parts.Engine.SetMaxMessage(c.MaxMessage())
-			if !n.cfg.stateless() {
+			if !n.cfg.isInstance() {
 				n.registry.Offer(n.server.Limits)
 			}
 			n.runState()
@@ -205,7 +205,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	return err
 }
 
-// adoptSettings replaces a stateless node's settings by those of its servers, before the engine exists.
+// adoptSettings replaces an instance's settings by those of its servers, before the engine exists.
 func (n *Node) adoptSettings(s cluster.Settings) {
 	n.cfg.SyncInterval, n.parts.SyncInterval = s.SyncInterval, s.SyncInterval
 	n.cfg.Profile = "" // the engine only tells WAN from the others
@@ -214,7 +214,7 @@ func (n *Node) adoptSettings(s cluster.Settings) {
 	}
 }
 
-// followSettings adapts a running stateless node to servers with other settings. The sync interval cannot change,
+// followSettings adapts a running instance to servers with other settings. The sync interval cannot change,
 // because leases and escrow are measured in it.
 func (n *Node) followSettings(s cluster.Settings) error {
 	if s.SyncInterval != n.cfg.SyncInterval {
@@ -231,7 +231,7 @@ func (n *Node) followSettings(s cluster.Settings) error {
 // restored keys.
 func (n *Node) openEngine(net hybrid.Network, r ring.Config, maxMessage int) error {
 	cfg := n.cfg.hybrid(net, r, maxMessage)
-	if n.cfg.stateless() {
+	if n.cfg.isInstance() {
 		cfg.OnNewOwner = func(name string) { n.parts.Cluster.Reconnect(name) }
 	}
 	cfg.Grid, cfg.UserData = n.parts.Grid, n
@@ -307,7 +307,7 @@ func (w network) Flush() { w.n.parts.Cluster.Flush() }
 
 // setView tells the engine and the inspector about the members. The first view starts the engine.
 func (n *Node) setView(v *cluster.View) {
-	gossip := hybrid.Gossip{Alive: map[string]uint64{}, Stateless: map[string]bool{}, Reached: v.SeedQuorum,
+	gossip := hybrid.Gossip{Alive: map[string]uint64{}, IsInstance: map[string]bool{}, Reached: v.SeedQuorum,
 		HandoffTimeout: v.Settle, Grace: engineGrace(v.Grace)}
 	if v.NameErr != nil && !n.embedded {
 		n.end(v.NameErr)
@@ -318,7 +318,7 @@ func (n *Node) setView(v *cluster.View) {
 	}
 	for _, m := range v.Members {
 		gossip.Alive[m.Name] = m.Process()
-		gossip.Stateless[m.Name] = m.Stateless
+		gossip.IsInstance[m.Name] = m.IsInstance
 	}
 	for _, l := range v.Lost {
 		gossip.Lost = append(gossip.Lost, hybrid.Lost{Name: l.Name, Left: l.Left})

@@ -7,10 +7,10 @@ func (c Config) Warnings() (all []string) {
 			"set Servers, or Bind and Join, or remove Advertise")
 	}
 	const onServers = " has no effect on an instance or a sidecar, which never starts a cluster: set it on the servers"
-	if c.stateless() && c.Expect != 0 {
+	if c.isInstance() && c.Expect != 0 {
 		all = append(all, "Expect"+onServers)
 	}
-	if c.stateless() && c.Grace != 0 {
+	if c.isInstance() && c.Grace != 0 {
 		all = append(all, "Grace"+onServers)
 	}
 	if c.StateInterval != 0 && c.StateDir == "" {

@@ -92,7 +92,7 @@ func (n *simNode) ownShare(k *simKey, cost int64) *checker.Decider {
 		return nil
 	}
 	nodes := n.e.members.Routes().Nodes
-	oneOfTwo := nodes == 2 && !n.stateless && n.e.members.WithoutLease(n.e.Now()) >= pairTimeout
+	oneOfTwo := nodes == 2 && !n.isInstance && n.e.members.WithoutLease(n.e.Now()) >= pairTimeout
 	isTotal := k.name == k.limit.Name
 	if oneOfTwo || k.limit.Fallback == FallbackLocal && !k.limit.policy.Slow && !k.limit.permits() && !isTotal {
 		nodes = 1

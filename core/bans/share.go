@@ -94,7 +94,7 @@ func (s *Store) drain(q *queue) {
 // offer sends bans to the distributor. All nodes try the same order, so they agree on it without an election.
 func (s *Store) offer(b batch) {
 	for _, member := range s.topics.Stateful() {
-		if member.Stateless || member.Err != nil {
+		if member.IsInstance || member.Err != nil {
 			continue
 		}
 		began := time.Now()

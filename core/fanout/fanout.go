@@ -1,7 +1,7 @@
 // Package fanout sends a request to every member of a cluster and collects the responses. Requests are routed to
 // handlers by topic.
 //
-// A stateless node knows and reaches only the stateful ones, its servers. So the servers list their stateless members,
+// An instance knows and reaches only the stateful ones, its servers. So the servers list their instances,
 // and relay requests to them: see [Topics.CallRest].
 package fanout
 
@@ -44,13 +44,13 @@ var (
 
 // Reply is the result of a request to one member.
 type Reply struct {
-	Node      string
-	Stateless bool
-	Body      []byte    // nil if Err is set
-	Err       error     // ErrNoResponse, ErrUnknownTopic or ErrBadResponse
-	At        time.Time // when the response arrived here
+	Node       string
+	IsInstance bool
+	Body       []byte    // nil if Err is set
+	Err        error     // ErrNoResponse, ErrUnknownTopic or ErrBadResponse
+	At         time.Time // when the response arrived here
 
-	// Absent means that the member is stateless and has not responded. That is no failure: such members are killed
+	// Absent means that the member is an instance and has not responded. That is no failure: such members are killed
 	// routinely, and the servers list them for some seconds more.
 	Absent bool
 }
@@ -131,7 +131,7 @@ func (ts *Topics) callEach(ctx context.Context, replies []Reply, topic string, r
 			wg.Go(func() {
 				r.Body, r.Err = ts.Call(ctx, r.Node, topic, request)
 				r.At = time.Now()
-				r.Absent = r.Stateless && r.Node != ts.self && errors.Is(r.Err, ErrNoResponse)
+				r.Absent = r.IsInstance && r.Node != ts.self && errors.Is(r.Err, ErrNoResponse)
 			})
 		}
 	}
@@ -161,8 +161,8 @@ func (ts *Topics) Stateful() []Reply {
 	var rs []Reply
 	v := ts.cluster.View()
 	for _, m := range v.Members {
-		if !m.Stateless || m.Name == ts.self {
-			rs = append(rs, Reply{Node: m.Name, Stateless: m.Stateless})
+		if !m.IsInstance || m.Name == ts.self {
+			rs = append(rs, Reply{Node: m.Name, IsInstance: m.IsInstance})
 		}
 	}
 	for _, l := range v.Lost {
@@ -175,7 +175,7 @@ func (ts *Topics) Stateful() []Reply {
 }
 
 // Call sends a request to one member, which may be this node. It returns the same errors as Reply.Err. It does not
-// relay, so a stateless node cannot call another.
+// relay, so an instance cannot call another.
 func (ts *Topics) Call(ctx context.Context, node, topic string, request []byte) ([]byte, error) {
 	if len(request) > maxRequest(topic) {
 		return nil, fmt.Errorf("%w: the request has %d bytes, the maximum is %d",

@@ -41,7 +41,7 @@ func maxResponse(topic string) int {
 
 // membersResponse names the members that only a server knows.
 type membersResponse struct {
-	Stateless []string // those that are connected to it
+	Instances []string // those that are connected to it
 	Failed    []string // the stateful ones that failed within the grace period
 }
 
@@ -56,9 +56,9 @@ type relayResponse struct {
 }
 
 // CallRest is like CallAllWithAbsent for the members that are not in stateful, a result of [Topics.Stateful]. These
-// are the other stateless members and, on a stateless node, the servers that have failed. The replies are not sorted.
+// are the other instances and, on an instance, the servers that have failed. The replies are not sorted.
 //
-// A stateless member that is not connected to this node is called through the first server that lists it. So a dead
+// An instance that is not connected to this node is called through the first server that lists it. So a dead
 // server hides no member, and a member needs only one working connection.
 func (ts *Topics) CallRest(ctx context.Context, stateful []Reply, topic string, request []byte) []Reply {
 	if ts.cluster == nil {
@@ -70,7 +70,7 @@ func (ts *Topics) CallRest(ctx context.Context, stateful []Reply, topic string, 
 	for _, r := range stateful {
 		q.claimed[r.Node] = true
 	}
-	connected := statelessReplies(q.claim(ts.connected()))
+	connected := instanceReplies(q.claim(ts.connected()))
 	q.calls.Go(func() { q.add(ts.callEach(ctx, connected, topic, request)...) })
 	for _, r := range stateful {
 		if r.Err == nil && r.Node != ts.self {
@@ -119,10 +119,10 @@ func (q *query) callThrough(ctx context.Context, server string) {
 	if err != nil || wire.Unmarshal(b, &listed) != nil {
 		return // the other servers list them too
 	}
-	for batch := range slices.Chunk(q.claim(listed.Stateless), relayBatch) {
+	for batch := range slices.Chunk(q.claim(listed.Instances), relayBatch) {
 		q.calls.Go(func() { q.add(q.relay(ctx, server, batch)...) })
 	}
-	if self, _ := q.topics.cluster.View().Member(q.topics.self); self.Stateless {
+	if self, _ := q.topics.cluster.View().Member(q.topics.self); self.IsInstance {
 		for _, name := range q.claim(listed.Failed) {
 			q.add(Reply{Node: name, Err: fmt.Errorf("%w: it has failed", ErrNoResponse)})
 		}
@@ -140,7 +140,7 @@ func (q *query) relay(ctx context.Context, server string, names []string) []Repl
 	if err == nil && (wire.Unmarshal(b, &a) != nil || len(a.Responses) != len(names)) {
 		err = fmt.Errorf("%w: %s has relayed malformed responses", ErrBadResponse, server)
 	}
-	replies := statelessReplies(names)
+	replies := instanceReplies(names)
 	for i := range replies {
 		switch r := &replies[i]; {
 		case err != nil:
@@ -155,18 +155,18 @@ func (q *query) relay(ctx context.Context, server string, names []string) []Repl
 	return replies
 }
 
-func statelessReplies(names []string) []Reply {
+func instanceReplies(names []string) []Reply {
 	replies := make([]Reply, len(names))
 	for i, name := range names {
-		replies[i] = Reply{Node: name, Stateless: true}
+		replies[i] = Reply{Node: name, IsInstance: true}
 	}
 	return replies
 }
 
-// connected returns the stateless members that this node can call itself.
+// connected returns the instances that this node can call itself.
 func (ts *Topics) connected() (names []string) {
 	for _, m := range ts.cluster.View().Members {
-		if m.Stateless {
+		if m.IsInstance {
 			names = append(names, m.Name)
 		}
 	}
@@ -174,7 +174,7 @@ func (ts *Topics) connected() (names []string) {
 }
 
 func (ts *Topics) serveMembers(context.Context, string, []byte) ([]byte, error) {
-	a := membersResponse{Stateless: ts.connected()}
+	a := membersResponse{Instances: ts.connected()}
 	for _, r := range ts.Stateful() {
 		if r.Err != nil {
 			a.Failed = append(a.Failed, r.Node)

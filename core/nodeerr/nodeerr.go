@@ -56,7 +56,7 @@ var ErrStateLocked = fmt.Errorf("%w: the state is in use", cluster.ErrConfig)
 // ErrNotSaved means that the file of published limits and overrides could not be written.
 var ErrNotSaved = errtext.New("jatah", "published limits and overrides not written")
 
-// ErrUnconfirmed means that only a stateless node is known to have a change. It wraps jatah.ErrNoAnswer.
+// ErrUnconfirmed means that only an instance is known to have a change. It wraps jatah.ErrNoAnswer.
 var ErrUnconfirmed = Explain(hybrid.ErrNoAnswer, "no server has confirmed the change, so it may apply only on this "+
 	"node, and be lost; try again")
 

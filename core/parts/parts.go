@@ -21,7 +21,7 @@ type Node struct {
 	Name, HTTP, Version                 string
 	SyncInterval, HandoffTimeout, Grace time.Duration
 	Expect                              int
-	Stateless                           bool
+	IsInstance                          bool
 	Logger                              *slog.Logger
 	Grid                                timergrid.Grid // zero for a standalone node
 
@@ -61,7 +61,7 @@ type Reloads struct {
 type LimitSources interface {
 	// Published reports whether the definition in use was published.
 	Published(limit string) bool
-	// UsesDefault reports whether the definition in use is that of Define, or a stateless node's own.
+	// UsesDefault reports whether the definition in use is that of Define, or an instance's own.
 	UsesDefault(limit string) bool
 	// Adopted reports whether the definition in use is that of the instances.
 	Adopted(limit string) bool

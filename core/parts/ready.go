@@ -102,7 +102,7 @@ func (n *Node) WhyApart() error {
 }
 
 // isStatefulMember reports whether the node is a peer or a server. Only those own keys that have backups.
-func (n *Node) isStatefulMember() bool { return n.Cluster != nil && !n.Stateless }
+func (n *Node) isStatefulMember() bool { return n.Cluster != nil && !n.IsInstance }
 
 // whyStopped returns an error if the node has ended, or has begun to close.
 func (n *Node) whyStopped() error {
@@ -120,7 +120,7 @@ func (n *Node) whyNotJoined() error {
 	v := n.Cluster.View()
 	stateful := 0
 	for _, m := range v.Members {
-		if !m.Stateless {
+		if !m.IsInstance {
 			stateful++
 		}
 	}
@@ -129,7 +129,7 @@ func (n *Node) whyNotJoined() error {
 		return nodeerr.Explain(nodeerr.ErrNotReady, "%w", v.NameErr)
 	case v.LinkErr != nil:
 		return nodeerr.Explain(nodeerr.ErrNotReady, "%w", v.LinkErr)
-	case n.Stateless:
+	case n.IsInstance:
 		return nodeerr.Explain(nodeerr.ErrNotReady, "waiting for the servers to admit this node")
 	case n.Expect >= 2*stateful:
 		return nodeerr.Explain(nodeerr.ErrNotReady,

@@ -42,9 +42,9 @@ func (r *Registry) adopted(name string) []byte {
 
 // loadAdopted copies one adopted definition from the register to its source. The caller holds r.mu.
 //
-// A stateless node keeps its own definition instead, because its code may depend on the plans and the parent of that.
+// An instance keeps its own definition instead, because its code may depend on the plans and the parent of that.
 func (r *Registry) loadAdopted(name string) {
-	if !r.parts.Stateless {
+	if !r.parts.IsInstance {
 		l, _ := decodeLimit(name, r.adopted(name)) // an unreadable one counts as none
 		r.sources.Put(sources.Adopted, name, l)
 	}

@@ -76,7 +76,7 @@ func (r *Registry) define(l spec.Spec, checkChange func(old, next *spec.Spec) er
 			return nil, err
 		}
 	}
-	if r.parts.Stateless && r.defining.Load() > 0 { // a repeated call must not overtake the first, which may be waiting
+	if r.parts.IsInstance && r.defining.Load() > 0 { // a repeated call must not overtake the first, which may be waiting
 		r.awaitAdoption(l.Name)
 	}
 	limiter, _ := r.Lookup(l.Name)

@@ -19,7 +19,7 @@ func TestGoldenOfSwaps(t *testing.T) {
 	golden.Value(t, "swap-classes", classes)
 }
 
-func TestGoldenOfStatelessNodes(t *testing.T) {
+func TestGoldenOfInstances(t *testing.T) {
 	golden.Value(t, "offer", offer{Limits: []offeredLimit{{Name: "api", Definition: []byte("definition")}}})
 	golden.Value(t, "instance-offer", instanceOffer{
 		Limits: []offeredLimit{{Name: "api", Definition: []byte("definition")}}, NamesHash: 7, Proposed: []string{"login"},

@@ -40,8 +40,8 @@ func (r *Registry) ImportOverrides(
 				continue
 			}
 			old := d.entry(name).InForce(d.now)
-			// What a stateless node has may be an earlier attempt, which no server has confirmed.
-			results[i].Unchanged = holds(old, next.Override) && (options.DryRun || !r.parts.Stateless)
+			// What an instance has may be an earlier attempt, which no server has confirmed.
+			results[i].Unchanged = holds(old, next.Override) && (options.DryRun || !r.parts.IsInstance)
 			if results[i].Unchanged {
 				continue
 			}

@@ -16,7 +16,7 @@ const maxOffered = 15 << 20
 
 var errOfferFull = errors.New("the limits of this node exceed 15 MiB; set large numbers of overrides at run time")
 
-// offer is how a stateful node tells the stateless ones its own limits.
+// offer is how a stateful node tells the instances its own limits.
 type offer struct{ Limits []offeredLimit }
 
 // offeredLimit is encoded by itself, so that an older version that cannot read one limit can still use the others.
@@ -25,7 +25,7 @@ type offeredLimit struct {
 	Definition []byte // see published.Encode
 }
 
-// Offer tells the stateless nodes the own limits of this server.
+// Offer tells the instances the own limits of this server.
 func (r *Registry) Offer(limits []spec.Spec) {
 	r.parts.Cluster.SetOffer(encodeOffer(limits, r.parts.Logger))
 }
@@ -73,11 +73,11 @@ func decodeOffer(encoded []byte, before []spec.Spec, logger *slog.Logger) (limit
 	return limits
 }
 
-// AwaitsLimits reports whether this is a stateless node that no server has answered yet. A name that it does not know
+// AwaitsLimits reports whether this is an instance that no server has answered yet. A name that it does not know
 // may then be valid.
-func (r *Registry) AwaitsLimits() bool { return r.parts.Stateless && !r.learned.Load() }
+func (r *Registry) AwaitsLimits() bool { return r.parts.IsInstance && !r.learned.Load() }
 
-// Learn puts the limits of the servers into use on a stateless node.
+// Learn puts the limits of the servers into use on an instance.
 func (r *Registry) Learn() {
 	leader := r.parts.Engine.Leader()
 	r.mu.Lock()
@@ -98,7 +98,7 @@ func (r *Registry) Learn() {
 }
 
 // chooseOffer returns the offer to follow, or nil to keep the limits. Servers differ while a change is rolled out.
-// Following the leader makes all stateless nodes agree meanwhile, so any other server counts only for the first offer.
+// Following the leader makes all instances agree meanwhile, so any other server counts only for the first offer.
 func (r *Registry) chooseOffer(leader string) (encoded []byte) {
 	if leader != "" {
 		encoded = r.parts.Cluster.Offer(leader)

@@ -52,7 +52,7 @@ func (r *Registry) SetLimits(limits ...spec.Spec) error {
 		}
 	}
 	signal(r.ownChanged)
-	if r.parts.Cluster != nil && !r.parts.Stateless { // a node that is still joining makes its first offer later
+	if r.parts.Cluster != nil && !r.parts.IsInstance { // a node that is still joining makes its first offer later
 		r.Offer(limits)
 	}
 	return nil
@@ -102,7 +102,7 @@ func checkEach(limits []spec.Spec, check func(*spec.Spec) error) error {
 
 // ownSource returns the source of the limits in this node's file.
 func (r *Registry) ownSource() sources.Source {
-	if r.parts.Stateless {
+	if r.parts.IsInstance {
 		return sources.Instance
 	}
 	return sources.Own

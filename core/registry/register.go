@@ -146,12 +146,12 @@ func (r *Registry) deliver(ctx context.Context, limit string, names []string) er
 	return err
 }
 
-// Confirm returns ErrUnconfirmed on a stateless node unless a server has this node's changes to some names of the
+// Confirm returns ErrUnconfirmed on an instance unless a server has this node's changes to some names of the
 // register, which would otherwise end with the process. A stateful node is itself one of those that store them.
 func (r *Registry) Confirm(ctx context.Context, names ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, timeoutFor(names))
 	defer cancel()
-	if r.parts.Stateless && !r.parts.Cluster.Store(ctx, names...) {
+	if r.parts.IsInstance && !r.parts.Cluster.Store(ctx, names...) {
 		return nodeerr.ErrUnconfirmed
 	}
 	return nil
@@ -159,12 +159,12 @@ func (r *Registry) Confirm(ctx context.Context, names ...string) error {
 
 // removeEntry calls remove under r.mu to remove a name of the register on this node, and delivers that change.
 //
-// If a stateless node finds nothing to remove, the servers may still have the entry: they may have missed an earlier
+// If an instance finds nothing to remove, the servers may still have the entry: they may have missed an earlier
 // removal, or this node may have missed the entry. So it synchronizes with a server before it reports that.
 func (r *Registry) removeEntry(ctx context.Context, limit, name string, remove func() error) error {
 	err := r.change(remove)
 	notFound := errors.Is(err, nodeerr.ErrUnknownLimit) || errors.Is(err, nodeerr.ErrUnknownOverride)
-	if notFound && r.parts.Stateless {
+	if notFound && r.parts.IsInstance {
 		if r.Confirm(ctx, name) != nil || !r.parts.Cluster.CatchUp(ctx) {
 			return nodeerr.ErrUnconfirmed
 		}

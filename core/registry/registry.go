@@ -85,7 +85,7 @@ func New(n *parts.Node, i *inspector.Inspector, maxMemory int64, done <-chan str
 
 // Start begins the background work, which lasts until the node ends. The node must have its engine and its cluster.
 func (r *Registry) Start() {
-	if r.parts.Stateless {
+	if r.parts.IsInstance {
 		r.Learn()
 		go r.followServers()
 	} else if r.parts.Cluster != nil {
@@ -135,7 +135,7 @@ func (r *Registry) Limits() []spec.Spec {
 // Published reports whether the definition in use was published.
 func (r *Registry) Published(name string) bool { return r.uses(name, sources.Published) }
 
-// UsesDefault reports whether the definition in use is that of [Registry.Define], or a stateless node's own.
+// UsesDefault reports whether the definition in use is that of [Registry.Define], or an instance's own.
 func (r *Registry) UsesDefault(name string) bool {
 	return r.uses(name, sources.Instance, sources.Default)
 }

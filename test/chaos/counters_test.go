@@ -23,7 +23,7 @@ func TestCounterChecker(t *testing.T) {
 		{"a failed call is refunded", Step{Kind: Rolling}, []int64{failed, 7, 7}, true},
 		{"a failed call is refunded twice", Step{Kind: Rolling}, []int64{failed, 7, 7, 7}, false},
 		{"a crash loses a tick", Step{Kind: Kill}, []int64{4, 5}, true},
-		{"a crash of stateless nodes loses a tick", Step{Kind: Preempt}, []int64{4, 5}, false},
+		{"a crash of instances loses a tick", Step{Kind: Preempt}, []int64{4, 5}, false},
 		{"a crash loses more", Step{Kind: Kill}, []int64{3}, false},
 		{"twice in a crash", Step{Kind: Kill}, []int64{7}, true},
 		{"three times in a crash", Step{Kind: Kill}, []int64{8}, false},

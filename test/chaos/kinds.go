@@ -32,7 +32,7 @@ const (
 	Join     Kind = "join"     // one more node comes and leaves in good order
 	Gone     Kind = "gone"     // one more node comes, and is killed for good
 	Replace  Kind = "replace"  // kill -9 for good; a node with a new name and a new address takes its place
-	Preempt  Kind = "preempt"  // like replace, for all stateless nodes at once
+	Preempt  Kind = "preempt"  // like replace, for all instances at once
 	Disk     Kind = "disk"     // the disk of a node's state_dir is full
 	Files    Kind = "files"    // a node can open no more files and connections
 	Clock    Kind = "clock"    // the clock of a node steps, and later back
@@ -145,7 +145,7 @@ func (s Step) String() string {
 	return b.String()
 }
 
-// inTopology adapts the victims of a step to the stateless nodes, which are the last ones.
+// inTopology adapts the victims of a step to the instances, which are the last ones.
 func (s Step) inTopology(o Options) Step {
 	switch s.Kind {
 	case Preempt:
@@ -153,7 +153,7 @@ func (s Step) inTopology(o Options) Step {
 			s.Nodes = append(s.Nodes, i)
 		}
 	case OneWay, Corner:
-		// Two stateless nodes have no link that could fail, so a server takes the place of one.
+		// Two instances have no link that could fail, so a server takes the place of one.
 		if slices.Min(s.Nodes) >= o.stateful() {
 			s.Nodes[s.Number%2] %= o.stateful()
 		}

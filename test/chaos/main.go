@@ -34,8 +34,8 @@ func parse(args []string, stderr io.Writer) (Options, error) {
 	f.DurationVar(&o.Duration, "duration", o.Duration, "how long faults are made")
 	f.Uint64Var(&o.Seed, "seed", o.Seed, "draws the schedule")
 	f.IntVar(&o.Nodes, "nodes", o.Nodes,
-		"nodes of the cluster; one more comes and goes. A soak has 6 by default, and all but 3 are stateless")
-	f.IntVar(&o.Stateless, "stateless", o.Stateless, "how many of the nodes are stateless")
+		"nodes of the cluster; one more comes and goes. A soak has 6 by default, and all but 3 are instances")
+	f.IntVar(&o.Instances, "instances", o.Instances, "how many of the nodes are instances")
 	f.DurationVar(&o.Quiet, "quiet-period", o.Quiet, "after each recovery")
 	f.DurationVar(&o.Longest, "longest", o.Longest, "of a fault")
 	f.Int64Var(&o.Rate, "rate", o.Rate, "of each limit that is checked, per second")
@@ -64,8 +64,8 @@ func parse(args []string, stderr io.Writer) (Options, error) {
 	if o.Soak > 0 && !given["nodes"] {
 		o.Nodes = 6
 	}
-	if o.Soak > 0 && !given["stateless"] {
-		o.Stateless = o.Nodes - 3
+	if o.Soak > 0 && !given["instances"] {
+		o.Instances = o.Nodes - 3
 	}
 	if *faults != "" {
 		var err error

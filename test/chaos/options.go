@@ -12,7 +12,7 @@ type Options struct {
 	Duration  time.Duration // of the faults; the start and the end come on top
 	Seed      uint64
 	Nodes     int           // at least 3
-	Stateless int           // so many of the nodes, the last ones, are stateless; if any are, so is the guest
+	Instances int           // so many of the nodes, the last ones, are instances; if any are, so is the guest
 	Quiet     time.Duration // after each recovery
 	Longest   time.Duration // of a fault
 	Faults    []Kind        // nil: all that are possible here
@@ -36,7 +36,7 @@ func Defaults() Options {
 	}
 }
 
-func (o Options) stateful() int { return o.Nodes - o.Stateless }
+func (o Options) stateful() int { return o.Nodes - o.Instances }
 
 // fewest returns the smallest K that the faults can cause: a majority, or only the stateful nodes.
 func (o Options) fewest() int { return min(o.Nodes/2+1, o.stateful()) }
@@ -52,10 +52,10 @@ func (o Options) check() error {
 		return fmt.Errorf("%w: a run of %v shows nothing; take at least 10s", ErrOptions, max(o.Soak, o.Duration))
 	case o.Nodes < 3 || o.Nodes > 50:
 		return fmt.Errorf("%w: %d nodes; take 3 to 50", ErrOptions, o.Nodes)
-	case o.Stateless < 0 || o.stateful() < 3:
-		return fmt.Errorf("%w: %d of %d nodes are stateless; leave at least 3 stateful", ErrOptions, o.Stateless, o.Nodes)
-	case o.Soak > 0 && o.Stateless < 2:
-		return fmt.Errorf("%w: a soak needs at least 2 stateless nodes, one to keep and one to replace", ErrOptions)
+	case o.Instances < 0 || o.stateful() < 3:
+		return fmt.Errorf("%w: %d of %d nodes are instances; leave at least 3 stateful", ErrOptions, o.Instances, o.Nodes)
+	case o.Soak > 0 && o.Instances < 2:
+		return fmt.Errorf("%w: a soak needs at least 2 instances, one to keep and one to replace", ErrOptions)
 	case o.Quiet < time.Second:
 		return fmt.Errorf("%w: a quiet period of %v; take at least 1s, or one fault runs into the next",
 			ErrOptions, o.Quiet)

@@ -69,16 +69,16 @@ func (s span) meets(from, to time.Duration) bool { return s.from <= to && from <
 
 // event is a disturbance of the cluster. Its times count from the start of the run.
 type event struct {
-	from, to  time.Duration
-	kind      Kind
-	step      int // 0: the machine paused a node
-	times     int // how many events of the promise it stands for
-	nodes     []int
-	stateless bool          // it affects only stateless nodes
-	forward   bool          // the pause is a clock's step forward, which refills the keys of its node
-	injected  span          // when the node was killed or stopped, or the network was partitioned
-	isolated  span          // when its node certainly reached no other
-	over      time.Duration // when the fault ended
+	from, to   time.Duration
+	kind       Kind
+	step       int // 0: the machine paused a node
+	times      int // how many events of the promise it stands for
+	nodes      []int
+	isInstance bool          // it affects only instances
+	forward    bool          // the pause is a clock's step forward, which refills the keys of its node
+	injected   span          // when the node was killed or stopped, or the network was partitioned
+	isolated   span          // when its node certainly reached no other
+	over       time.Duration // when the fault ended
 }
 
 // overlaps reports whether the event touches an interval.
@@ -90,7 +90,7 @@ func (e event) keepsMembers() bool {
 }
 
 // losesOwner reports whether the cluster may lose an owner without a handoff.
-func (e event) losesOwner() bool { return traitOf(e.kind).loses && !e.stateless }
+func (e event) losesOwner() bool { return traitOf(e.kind).loses && !e.isInstance }
 
 // losesBackups reports whether a key may lose its owner and its backup together.
 func (e event) losesBackups() bool {

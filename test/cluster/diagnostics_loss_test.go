@@ -42,7 +42,7 @@ func TestALossIsReported(t *testing.T) {
 	}
 	cases := []struct {
 		name                string
-		nodes               int // those after the sixth are stateless
+		nodes               int // those after the sixth are instances
 		event               func(*checked.Cluster)
 		disks, lost, logged bool
 	}{
@@ -57,7 +57,7 @@ func TestALossIsReported(t *testing.T) {
 		{name: "two restarted", nodes: 6, event: restart(0, 2, 0), lost: true, logged: true},
 		{name: "a majority restarted", nodes: 5, event: restart(2, 5, 0), lost: true, logged: true},
 		{name: "one of two killed", nodes: 2, event: kill(0, 1)},
-		{name: "stateless killed", nodes: 8, event: kill(6, 8)},
+		{name: "instances killed", nodes: 8, event: kill(6, 8)},
 		{name: "scaling", nodes: 3, event: func(cc *checked.Cluster) {
 			cc.Add(2)
 			cc.Hosts[3].Open()

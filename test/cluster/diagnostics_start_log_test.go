@@ -21,7 +21,7 @@ func TestStartLogsWhatRuns(t *testing.T) {
 		"alone":             {testnode.Config{}, "started alone", "node=app"},
 		"peer":              {testnode.Config{Join: running}, "started as a peer", "address=10.0.0.2:7946 members=2"},
 		"peer without Join": {testnode.Config{}, "started as a peer", "join=[] members=1"},
-		"stateless":         {testnode.Config{Servers: running}, "started as an instance", "servers=[10.0.0.1:7946]"},
+		"instance":          {testnode.Config{Servers: running}, "started as an instance", "servers=[10.0.0.1:7946]"},
 		"no server answers": {testnode.Config{Servers: absent}, "started as an instance", "node servers"},
 	} {
 		t.Run(name, func(t *testing.T) {

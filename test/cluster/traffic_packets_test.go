@@ -85,7 +85,7 @@ func (row packetRow) check(t *testing.T) {
 
 	all := float64(after.Packets-before.Packets) / span.Seconds()
 	ofInstances := all
-	if row.servers > 0 { // stateless nodes use streams, and servers send each other datagrams
+	if row.servers > 0 { // instances use streams, and servers send each other datagrams
 		ofInstances = float64(after.StreamWrites-before.StreamWrites) / span.Seconds()
 	}
 	perInstance, amongServers := ofInstances/float64(row.instances), all-ofInstances

@@ -139,7 +139,7 @@ replace_the_tokens_and_the_certificate() {
 	[[ $(pid) == "$before" ]]
 }
 
-# The second node stands for another machine, so it has its own copy of the secret. It is stateless, so that no
+# The second node stands for another machine, so it has its own copy of the secret. It is an instance, so that no
 # decision of the service depends on how fast it answers.
 rotate_the_secret() {
 	local before step new rotate=(guide 'Rotate the secret') secrets=(jatah secret list --token-file read.token)

@@ -1,4 +1,4 @@
-// Package stream is the long-lived TLS connection between a stateless node, which dials it, and a server. It carries
+// Package stream is the long-lived TLS connection between an instance, which dials it, and a server. It carries
 // the packets that stateful nodes send each other by UDP. Where UDP fails, one stateful node dials another as a tunnel.
 //
 // Like UDP, a stream never blocks the sender of a small packet, and drops what it cannot queue. Packets are also lost
@@ -7,7 +7,7 @@
 //
 // # Handshake
 //
-// The stateless node needs a stream to each server, but may know only the address of a load balancer. So the handshake
+// The instance needs a stream to each server, but may know only the address of a load balancer. So the handshake
 // begins in the clear, and reaching a server for the second time costs no cryptography:
 //
 //  1. The caller sends [FirstByte].

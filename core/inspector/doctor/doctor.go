@@ -66,15 +66,15 @@ func (ch *Checker) Doctor(ctx context.Context) (inspect.Diagnosis, error) {
 	var wg sync.WaitGroup
 	wg.Go(func() { w.reports, w.missing = ch.fetchReports(ctx) })
 	wg.Go(func() { w.waits = ch.fetchWaits(ctx) })
-	if ch.parts.Stateless { // ask now, because a silent member may use up the time
+	if ch.parts.IsInstance { // ask now, because a silent member may use up the time
 		wg.Go(func() { w.info = ch.members.ClusterInfo(ctx) })
 	}
 	w.debts = ch.peekDebts(ctx)
 	wg.Wait()
-	if !ch.parts.Stateless {
+	if !ch.parts.IsInstance {
 		w.info = ch.members.Info()
 	}
-	if ch.parts.Cluster != nil && !ch.parts.Stateless {
+	if ch.parts.Cluster != nil && !ch.parts.IsInstance {
 		w.missingSeeds, w.scaledDown = ch.parts.Cluster.MissingSeeds(), ch.scaleDown.happened()
 	}
 	for _, l := range ch.parts.Engine.InlineHandles() {

@@ -83,18 +83,18 @@ func TestFindingsOfANode(t *testing.T) {
 		}, "limits", false, "api ... not on n2"},
 		{"an instance that is about to learn the limits, and has one of its own", func(w *review, c *healthReport) {
 			w.reports["n1"].Limits = map[string]string{"api": "a", "new": "a"}
-			c.Limits, c.Stateless = map[string]string{"api": "b", "own": "a"}, true
+			c.Limits, c.IsInstance = map[string]string{"api": "b", "own": "a"}, true
 		}, "", false, ""},
 		{"instances whose own limits differ", func(w *review, c *healthReport) {
-			c.Limits, c.Stateless = map[string]string{"own": "a"}, true
-			w.reports["n3"] = &healthReport{Protocol: 2, Limits: map[string]string{"own": "b"}, Stateless: true}
+			c.Limits, c.IsInstance = map[string]string{"own": "a"}, true
+			w.reports["n3"] = &healthReport{Protocol: 2, Limits: map[string]string{"own": "b"}, IsInstance: true}
 		}, "limits", false, "own ... n2, another on n3"},
 		{"a far instance without settings", func(w *review, c *healthReport) {
 			w.reports["n1"].Membership.Tick, w.reports["n1"].Membership.WAN = 200*time.Millisecond, true
-			c.Membership.Farthest, c.Stateless = 300*time.Millisecond, true
+			c.Membership.Farthest, c.IsInstance = 300*time.Millisecond, true
 		}, "distance", true, "n2 ... 300ms"},
 		{"an instance that has yet to dial a new server", func(w *review, c *healthReport) {
-			c.Stateless, c.Unconnected, w.reports["n1"].Membership.Uptime = true, []string{"n1"}, time.Second
+			c.IsInstance, c.Unconnected, w.reports["n1"].Membership.Uptime = true, []string{"n1"}, time.Second
 		}, "", false, ""},
 		{"instances behind one proxy", func(w *review, _ *healthReport) {
 			for i := range w.info.Members {
@@ -136,9 +136,9 @@ func TestFindingsOfANode(t *testing.T) {
 		}, "members", false, "3 of the 5"},
 		{"ten nodes", func(w *review, _ *healthReport) { w.info.K = 10 }, "", false, ""},
 		{"many nodes", func(w *review, _ *healthReport) { w.info.K = 11 }, "many_nodes", true, "11 ... cluster.servers"},
-		{"on its own", func(_ *review, c *healthReport) { c.Stateless, c.Membership.Leased = true, false },
+		{"on its own", func(_ *review, c *healthReport) { c.IsInstance, c.Membership.Leased = true, false },
 			"instances", false, "n2 ... on its own"},
-		{"a new instance", func(_ *review, c *healthReport) { c.Stateless, c.Membership = true, &membershipStatus{} },
+		{"a new instance", func(_ *review, c *healthReport) { c.IsInstance, c.Membership = true, &membershipStatus{} },
 			"", false, ""},
 		{"one address", func(w *review, _ *healthReport) { w.info.Members[0].Addr, w.info.Members[1].Addr = "a:1", "a:1" },
 			"addresses", false, "n1 and n2 ... a:1"},

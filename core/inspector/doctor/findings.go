@@ -44,7 +44,7 @@ func (w *review) names() []string { return slices.Sorted(maps.Keys(w.reports)) }
 
 // stateful returns the stateful members that have responded, sorted.
 func (w *review) stateful() []string {
-	return slices.DeleteFunc(w.names(), func(name string) bool { return w.reports[name].Stateless })
+	return slices.DeleteFunc(w.names(), func(name string) bool { return w.reports[name].IsInstance })
 }
 
 func (w *review) findings() []inspect.Finding {
@@ -153,7 +153,7 @@ func grouped(values map[string]string) (groups int, text string) {
 	return len(order), strings.Join(parts, "; ")
 }
 
-// checkLimits looks for limits that are defined differently, or only on some stateful nodes. A stateless node uses the
+// checkLimits looks for limits that are defined differently, or only on some stateful nodes. An instance uses the
 // servers' configured and published limits, so only its other limits can differ.
 func (w *review) checkLimits() {
 	stateful := w.stateful()
@@ -168,7 +168,7 @@ func (w *review) checkLimits() {
 	digests := map[string]map[string][]string{} // the nodes, by limit and digest
 	for _, node := range w.names() {
 		for limit, d := range w.reports[node].Limits {
-			if w.reports[node].Stateless && onServers[limit] {
+			if w.reports[node].IsInstance && onServers[limit] {
 				continue
 			}
 			if digests[limit] == nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/core/inspector/display"
 )
 
-// joinTimeout is how long a stateless node may take to get its first lease, or to connect to a new server.
+// joinTimeout is how long an instance may take to get its first lease, or to connect to a new server.
 const joinTimeout = 3 * time.Second
 
 // settled reports whether a member has run for at least joinTimeout.
@@ -18,7 +18,7 @@ func (c *healthReport) settled() bool {
 	return c.Membership != nil && c.Membership.Uptime >= joinTimeout
 }
 
-// useServerSettings makes the checks judge stateless nodes by the settings of a server, because they need not set any.
+// useServerSettings makes the checks judge instances by the settings of a server, because they need not set any.
 func (w *review) useServerSettings() {
 	servers := w.stateful()
 	if len(servers) == 0 {
@@ -26,7 +26,7 @@ func (w *review) useServerSettings() {
 	}
 	server := w.reports[servers[0]]
 	for name, r := range w.reports {
-		if !r.Stateless || r.Membership == nil || server.Membership == nil {
+		if !r.IsInstance || r.Membership == nil || server.Membership == nil {
 			continue
 		}
 		r.Membership.WAN, r.Membership.Tick = server.Membership.WAN, server.Membership.Tick
@@ -40,7 +40,7 @@ func (w *review) useServerSettings() {
 func (w *review) checkInstances() {
 	alone := slices.DeleteFunc(w.names(), func(name string) bool {
 		r := w.reports[name]
-		return !r.Stateless || !r.settled() || r.Membership.Leased
+		return !r.IsInstance || !r.settled() || r.Membership.Leased
 	})
 	if len(alone) > 0 {
 		w.problem("instances", alone,
@@ -50,7 +50,7 @@ func (w *review) checkInstances() {
 	}
 }
 
-// checkConnections looks for stateless nodes without a stream to a server. They usually share the cause, so there is
+// checkConnections looks for instances without a stream to a server. They usually share the cause, so there is
 // one finding for each server.
 func (w *review) checkConnections() {
 	unconnected := map[string][]string{} // by server

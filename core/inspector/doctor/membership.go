@@ -87,7 +87,7 @@ func (w *review) checkJoined() {
 // manyNodes is the number of stateful nodes above which their syncs take more packets than a central store would.
 const manyNodes = 10
 
-// checkLargeCluster advises stateless nodes for a large cluster of equal peers.
+// checkLargeCluster advises instances for a large cluster of equal peers.
 func (w *review) checkLargeCluster() {
 	if size := members.CountStateful(w.info); size > manyNodes {
 		w.note("many_nodes", nil,

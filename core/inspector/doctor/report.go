@@ -35,8 +35,8 @@ type healthReport struct {
 	Settings map[string]string // settings that should be the same on all nodes that report them
 	Links    []link            // see probeLinks; sorted
 
-	Process    uint64 // see cluster.Member
-	Stateless  bool
+	Process    uint64            // see cluster.Member
+	IsInstance bool              `json:"Stateless"`
 	Membership *membershipStatus // nil for a standalone node
 	Apart      string            `json:",omitempty"` // why a stateful node is outside its cluster; "" if it is inside
 
@@ -54,7 +54,7 @@ type healthReport struct {
 	Findings             []inspect.Finding // see Checker.AddChecks
 
 	LateOwners  []string // that it has found late in the last minute
-	Unconnected []string // the servers to which a stateless node has no stream
+	Unconnected []string // the servers to which an instance has no stream
 	Tunnels     []string `json:",omitempty"` // see cluster.Cluster.Tunnels
 
 	Flooded string // see inspect.MemoryStats
@@ -103,7 +103,7 @@ func (ch *Checker) buildReport(ctx context.Context) healthReport {
 	c.Panics, c.HandoffsLost = s.Panics, s.HandoffsLost
 	for o := range ch.overrides.LiveOverrides("") {
 		// An instance lacks the limits of other services. The servers have them all, and report a missing one.
-		ofAnotherService := ch.parts.Stateless && c.Limits[o.Limit] == ""
+		ofAnotherService := ch.parts.IsInstance && c.Limits[o.Limit] == ""
 		err := ch.overrides.CheckEffect(o)
 		if !ofAnotherService && err != nil && !errors.Is(err, spec.ErrUnknownPlan) { // see missingPlans
 			c.UnusedOverrides++
@@ -113,14 +113,14 @@ func (ch *Checker) buildReport(ctx context.Context) healthReport {
 	if ch.parts.Cluster == nil {
 		return c
 	}
-	c.Stateless = ch.parts.Stateless
+	c.IsInstance = ch.parts.IsInstance
 	c.LateOwners = ch.events.LateOwners(time.Now())
 	c.Membership = ch.membershipStatus()
 	v := ch.parts.Cluster.View()
 	c.Members = members.StatefulNames(v)
 	self, _ := v.Member(ch.parts.Name)
 	c.Protocol, c.Process = self.Protocol, self.Process()
-	if c.Stateless {
+	if c.IsInstance {
 		c.Unconnected = ch.parts.Cluster.Unconnected()
 		return c
 	}
@@ -182,7 +182,7 @@ func (ch *Checker) suspensions() (all []inspect.Finding) {
 func (ch *Checker) probeLinks(ctx context.Context, v *cluster.View) []link {
 	var links []link
 	for _, m := range v.Members {
-		if !m.Stateless && m.Name != v.Self {
+		if !m.IsInstance && m.Name != v.Self {
 			links = append(links, link{To: m.Name, Process: m.Process(), Addr: m.Addr,
 				Received: ch.parts.Cluster.PacketsFrom(m.Name)})
 		}

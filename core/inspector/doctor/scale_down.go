@@ -25,7 +25,7 @@ func (ch *Checker) SetView(v *cluster.View) {
 	}
 	s.seq = v.Seq
 	// A view lists a member that has left only for some minutes, so a view without others changes nothing.
-	isOther := func(m cluster.Member) bool { return m.Name != v.Self && !m.Stateless }
+	isOther := func(m cluster.Member) bool { return m.Name != v.Self && !m.IsInstance }
 	if slices.ContainsFunc(v.Members, isOther) {
 		s.allLeft = false
 	} else if len(v.Lost) > 0 {

@@ -95,7 +95,7 @@ func (w *watcher) view(v *cluster.View, now time.Time) {
 	alive := make(map[string]cluster.Incarnation, len(v.Members))
 	lost := make(map[string]bool, len(v.Lost))
 	for _, m := range v.Members {
-		if !m.Stateless { // one deployment of those would fill the event log
+		if !m.IsInstance { // one deployment of those would fill the event log
 			alive[m.Name] = m.Incarnation
 		}
 	}

@@ -55,7 +55,7 @@ func (x *Explainer) collectDenials(ctx context.Context, q inspect.ExplainQuery) 
 	instances := map[string]bool{}
 	var absent []lostHistory
 	for _, r := range replies {
-		instances[r.Node] = r.Stateless
+		instances[r.Node] = r.IsInstance
 		if r.Absent { // it was probably killed so recently that the servers still list it
 			absent = append(absent, lostHistory{Node: r.Node, At: now})
 			continue
@@ -69,7 +69,7 @@ func (x *Explainer) collectDenials(ctx context.Context, q inspect.ExplainQuery) 
 		m.more = m.more || a.More
 		m.gaps = append(m.gaps, a.Gaps...)
 		m.lost = append(m.lost, a.Lost...)
-		if !r.Stateless { // it has seen every departure since then, so one such member is enough
+		if !r.IsInstance { // it has seen every departure since then, so one such member is enough
 			m.since = min(m.since, a.Since)
 		}
 	}
@@ -211,7 +211,7 @@ func (x *Explainer) HandOffDenials(ctx context.Context) {
 
 	self, _ := x.parts.Cluster.View().Member(x.parts.Name)
 	notice := adoptRequest{Done: self.Process(), Gap: x.departures.adoptedGap()}
-	if !x.parts.Stateless {
+	if !x.parts.IsInstance {
 		notice.Since, notice.Lost = x.departures.report(since, x.parts.Engine.Now())
 	}
 	for _, gap := range gaps {

@@ -49,7 +49,7 @@ func (d *departures) view(v *cluster.View, now clock.Instant) {
 		if alive[name].Incarnation == m.Incarnation {
 			continue
 		}
-		if !d.handedOff[m.Process()] && !alive[v.Self].Stateless {
+		if !d.handedOff[m.Process()] && !alive[v.Self].IsInstance {
 			d.lost = append(d.lost, lostHistory{Node: name, Process: m.Process(), At: now})
 		}
 		delete(d.handedOff, m.Process())

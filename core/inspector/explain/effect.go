@@ -174,7 +174,7 @@ func (k *probe) warnDebt(t *text) {
 // warnUnreachable names the members that may still decide requests without a new override.
 func (x *Explainer) warnUnreachable(t *text) {
 	info := x.members.Info()
-	if x.parts.Stateless && info.Lease == 0 {
+	if x.parts.IsInstance && info.Lease == 0 {
 		t.addf("This node is on its own. The change may be lost if it stops before it has rejoined.")
 	}
 	var names []string

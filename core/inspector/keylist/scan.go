@@ -72,7 +72,7 @@ func (sc *Scanner) ScanAll(ctx context.Context, q ScanRequest) (s ClusterScan) {
 	count := q.Count
 	owners := max(1, members.CountStateful(sc.members.Info()))
 	call := sc.parts.Topics.CallStateful
-	if sc.isSplit(q.Limit) { // stateless nodes count their shares too
+	if sc.isSplit(q.Limit) { // instances count their shares too
 		call = sc.parts.Topics.CallAll
 	}
 	q.Count = min(count, count/owners*5/4+100) // a member's part of the page, and some more for an uneven spread

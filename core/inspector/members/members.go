@@ -23,7 +23,7 @@ type Directory struct {
 	parts *parts.Node
 }
 
-// New creates the directory of a node, and serves the requests of stateless members for it.
+// New creates the directory of a node, and serves the requests of instances for it.
 func New(c *parts.Node) *Directory {
 	d := &Directory{parts: c}
 	c.Topics.Handle(infoTopic, d.handleInfo)
@@ -56,7 +56,7 @@ func (d *Directory) Info() inspect.Info {
 	v := d.parts.Cluster.View()
 	stateful := 0
 	for _, m := range h.Members {
-		if m.InView && !m.Stateless {
+		if m.InView && !m.IsInstance {
 			stateful++
 		}
 		x := d.member(v, m)
@@ -65,7 +65,7 @@ func (d *Directory) Info() inspect.Info {
 			i.Members = append(i.Members, x)
 		}
 	}
-	if stateful > 0 { // a stateless node knows how many others there are, but not their names
+	if stateful > 0 { // an instance knows how many others there are, but not their names
 		i.Instances = i.K - stateful
 	}
 	slices.SortFunc(i.Members, compareMembers)
@@ -80,7 +80,7 @@ const (
 	infoTimeout = time.Second
 )
 
-// infoResponse is the part of a server's Info that a stateless node lacks.
+// infoResponse is the part of a server's Info that an instance lacks.
 type infoResponse struct {
 	Members               []memberResponse
 	HandoffTimeout, Grace time.Duration
@@ -91,10 +91,10 @@ type memberResponse struct {
 	Since int64 // Info.Since in Unix milliseconds, because package wire omits a time.Time
 }
 
-// ClusterInfo is like Info, but a stateless node adds what only its servers know: the other stateless members, the
+// ClusterInfo is like Info, but an instance adds what only its servers know: the other instances, the
 // servers that have failed or left, and the timeouts. If no server responds, the result is that of Info.
 func (d *Directory) ClusterInfo(ctx context.Context) inspect.Info {
-	if !d.parts.Stateless {
+	if !d.parts.IsInstance {
 		return d.Info()
 	}
 	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
@@ -103,7 +103,7 @@ func (d *Directory) ClusterInfo(ctx context.Context) inspect.Info {
 	i := d.Info()
 	for _, r := range replies {
 		var a infoResponse
-		if r.Stateless || r.Err != nil || wire.Unmarshal(r.Body, &a) != nil {
+		if r.IsInstance || r.Err != nil || wire.Unmarshal(r.Body, &a) != nil {
 			continue
 		}
 		i.HandoffTimeout, i.Grace = a.HandoffTimeout, a.Grace
@@ -132,7 +132,7 @@ func (d *Directory) handleInfo(context.Context, string, []byte) ([]byte, error) 
 func (d *Directory) member(v *cluster.View, m hybrid.MemberInfo) inspect.MemberInfo {
 	x := inspect.MemberInfo{Name: m.Name, State: inspect.Alive, Self: m.Name == d.parts.Name, Partitions: m.Partitions,
 		Unresponsive: m.Unresponsive, SinceContact: m.SinceContact, InView: m.InView,
-		Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, IsInstance: m.Stateless}
+		Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, IsInstance: m.IsInstance}
 	x.Zone = m.Zone
 	if c, ok := v.Member(m.Name); ok {
 		x.Addr = c.Addr
@@ -141,7 +141,7 @@ func (d *Directory) member(v *cluster.View, m hybrid.MemberInfo) inspect.MemberI
 		x.Incarnation = fmt.Sprintf("%016x", c.Incarnation)
 		x.Protocol = int(c.Protocol)
 		x.Secrets = c.Secrets()
-		x.IsInstance = c.Stateless
+		x.IsInstance = c.IsInstance
 	}
 	if x.IsInstance && !x.Self { // it gets no regular heartbeats
 		x.Unresponsive, x.SinceContact, x.Leased = false, 0, x.InView
@@ -171,7 +171,7 @@ func neverIfNegative(d time.Duration) time.Duration {
 // StatefulNames returns the stateful members that gossip lists as alive, sorted.
 func StatefulNames(v *cluster.View) (names []string) {
 	for _, m := range v.Members {
-		if !m.Stateless {
+		if !m.IsInstance {
 			names = append(names, m.Name)
 		}
 	}

@@ -108,7 +108,8 @@ func (col *Collector) handleTop(_ context.Context, _ string, request []byte) ([]
 	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, fmt.Errorf("malformed request: %w", err)
 	}
-	names := slices.DeleteFunc(col.parts.Engine.Names(), func(name string) bool { return q.Limit != "" && name != q.Limit })
+	isOther := func(name string) bool { return q.Limit != "" && name != q.Limit }
+	names := slices.DeleteFunc(col.parts.Engine.Names(), isOther)
 	slices.Sort(names)
 	col.parts.Engine.CountAll()
 	var a topResponse

@@ -20,12 +20,12 @@ type Source uint8
 
 // The sources.
 const (
-	Servers   Source = iota // on a stateless node: the own limits of its servers
+	Servers   Source = iota // on an instance: the own limits of its servers
 	Own                     // on a stateful node: its file
 	Published               // Publish, on any node
-	Instance                // on a stateless node: its file, whose limits are defaults there
+	Instance                // on an instance: its file, whose limits are defaults there
 	Default                 // Define
-	Adopted                 // on a stateful node: what most of the stateless nodes define
+	Adopted                 // on a stateful node: what most of the instances define
 	none
 )
 

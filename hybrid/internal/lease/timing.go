@@ -19,9 +19,9 @@ const (
 	// leader's confirmation, which is up to one renewal period, and it is renewed after another period.
 	SpareTicks = LeaseTicks - 2*RenewalTicks
 
-	// StatelessPace is the factor by which the tick of a stateless member is longer, and with it the lease and the
+	// InstancePace is the factor by which the tick of an instance is longer, and with it the lease and the
 	// renewal period.
-	StatelessPace = 4
+	InstancePace = 4
 )
 
 // Duration returns how long the lease of a stateful member lasts, given Config.Tick.

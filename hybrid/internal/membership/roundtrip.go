@@ -35,7 +35,7 @@ func (m *Members) LongestRoundTrip() time.Duration { return m.longestRoundTrip.L
 // FindFarthest updates Members.Farthest to the longest Distance to a member. Call it every tick. Members that are
 // unresponsive or too slow do not count, because nobody waits for them.
 //
-// A stateless node does not measure the other stateless ones, although its requests may wait while an owner recalls
+// An instance does not measure the other instances, although its requests may wait while an owner recalls
 // escrow from them. So it also counts the Farthest that each owner reports in its heartbeats.
 func (m *Members) FindFarthest(now clock.Instant) {
 	var farthest, shortest time.Duration
@@ -48,7 +48,7 @@ func (m *Members) FindFarthest(now clock.Instant) {
 		if trip > slowest.RoundTrip() {
 			slowest = p
 		}
-		if trip > 0 && !p.Stateless {
+		if trip > 0 && !p.IsInstance {
 			shortest = min(cmp.Or(shortest, trip), trip)
 		}
 		if !m.tooSlow(p) {
@@ -77,20 +77,20 @@ func (m *Members) warnOfDistance(p *Peer, now clock.Instant) {
 		"member", p.Name, "round_trip", p.RoundTrip().Round(time.Millisecond))
 }
 
-// TooSlow reports whether a process is a stateless node that would not answer a recall in time. It gets no escrow,
+// TooSlow reports whether a process is an instance that would not answer a recall in time. It gets no escrow,
 // because every take that needed those tokens would wait for the recall in vain, at whichever node it arrives.
 func (m *Members) TooSlow(process uint64) bool {
 	p := m.PeerByProcess(process)
 	return p != nil && m.tooSlow(p)
 }
 
-// tooSlow reports whether p is a stateless node whose round trip is longer than a recall may take. Only the excess over
+// tooSlow reports whether p is an instance whose round trip is longer than a recall may take. Only the excess over
 // the shortest round trip to a stateful member counts. If all round trips are long, then this node is the slow one, and
 // taking escrow away would only send it more requests.
 func (m *Members) tooSlow(p *Peer) bool {
 	longestRecall := max(m.cfg.RecallTimeout, 3*roundtrip.Longest(m.wan.Load())) // a recall waits up to 3 round trips
-	//jatah:mutant slow-owner-blames-no-stateless-node
-	return p.Stateless && p.RoundTrip()-m.shortestRoundTrip.Load() > longestRecall
+	//jatah:mutant slow-owner-blames-no-instance
+	return p.IsInstance && p.RoundTrip()-m.shortestRoundTrip.Load() > longestRecall
 }
 
 func (m *Members) mayBeWaitedFor(p *Peer, now clock.Instant) bool {

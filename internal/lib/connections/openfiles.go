@@ -1,7 +1,7 @@
 package connections
 
 // The process's limit on open files is divided so that no port can exhaust it. Clients get three quarters and incoming
-// cluster streams an eighth. The lasting streams of stateless nodes get a sixteenth. The rest is reserved for outgoing
+// cluster streams an eighth. The lasting streams of instances get a sixteenth. The rest is reserved for outgoing
 // streams, listeners, state files and reloads.
 
 // unlimited is the limit on systems that have none, or a higher one.
@@ -17,5 +17,5 @@ func FilesForClients() int {
 // FilesForCluster returns how many incoming cluster streams may be open at once.
 func FilesForCluster() int { return max(4, fileLimit()/8) }
 
-// FilesForStateless returns how many connections may be open at once for stateless nodes.
-func FilesForStateless() int { return max(2, fileLimit()/16) }
+// FilesForInstances returns how many connections may be open at once for instances.
+func FilesForInstances() int { return max(2, fileLimit()/16) }

@@ -19,7 +19,7 @@ type Grid struct {
 // New returns a grid that begins now.
 func New() Grid { return Grid{time.Now(), new(atomic.Int64)} }
 
-// SetStep records that the node wakes at each multiple of step. It is not an argument of New, because a stateless node
+// SetStep records that the node wakes at each multiple of step. It is not an argument of New, because an instance
 // learns its sync interval from the servers.
 func (g Grid) SetStep(step time.Duration) {
 	if g.step != nil {

@@ -23,7 +23,7 @@ const (
 )
 
 // TestOperations takes a release through its life, with three kinds of callers under load: an application that embeds
-// a stateless node, one with a sidecar, and a client of the Service. After each step, no request may have failed, and
+// an instance, one with a sidecar, and a client of the Service. After each step, no request may have failed, and
 // each key must have got exactly its quota.
 func TestOperations(t *testing.T) {
 	t.Parallel()
@@ -130,12 +130,12 @@ func (n *namespace) members() []bodies.Member {
 
 // awaitMembers waits until the workloads are rolled out, and their pods are one cluster from which all others have
 // left. No container may have crashed.
-func (n *namespace) awaitMembers(stateful, stateless int, workloads ...string) {
+func (n *namespace) awaitMembers(stateful, instances int, workloads ...string) {
 	n.t.Helper()
 	for _, workload := range workloads {
 		n.run(`kubectl rollout status --timeout $TIMEOUT ` + workload)
 	}
-	want := fmt.Sprint(map[bool]int{false: stateful, true: stateless})
+	want := fmt.Sprint(map[bool]int{false: stateful, true: instances})
 	for end := time.Now().Add(patience); ; time.Sleep(time.Second) {
 		members, present := n.members(), map[bool]int{false: 0, true: 0}
 		for _, m := range members {
@@ -147,7 +147,7 @@ func (n *namespace) awaitMembers(stateful, stateless int, workloads ...string) {
 			break
 		}
 		if time.Now().After(end) {
-			n.t.Fatalf("want %d stateful and %d stateless members, got %+v", stateful, stateless, members)
+			n.t.Fatalf("want %d stateful and %d instances, got %+v", stateful, instances, members)
 		}
 	}
 	n.expectNoRestarts()

@@ -195,7 +195,7 @@ func (cc *Cluster) WaitTogether(limit time.Duration, n int) time.Duration {
 			if i := h.Node().Inspect().Info(); i.K != n || !i.Ready || i.Lease == 0 {
 				return false
 			}
-			if !h.life.Load().stateless && h.Alive() != n { // an instance sees only the servers
+			if !h.life.Load().isInstance && h.Alive() != n { // an instance sees only the servers
 				return false
 			}
 		}

@@ -21,9 +21,9 @@ type Host struct {
 
 // life is one process.
 type life struct {
-	node      *jatah.Node
-	lim       *jatah.Limiter
-	stateless bool
+	node       *jatah.Node
+	lim        *jatah.Limiter
+	isInstance bool
 }
 
 // Open starts a process on the host that may not be ready yet.
@@ -49,7 +49,7 @@ func (h *Host) TryOpen() error {
 	if err != nil {
 		return err
 	}
-	l := &life{node: node, stateless: len(cfg.Servers) > 0}
+	l := &life{node: node, isInstance: len(cfg.Servers) > 0}
 	if l.lim, err = testnode.TryLimit(l.node, cc.Limit); err != nil {
 		return err
 	}

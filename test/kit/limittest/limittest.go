@@ -121,7 +121,7 @@ func OwnerOf(n *jatah.Node, limit, key string) string {
 	return owner
 }
 
-// StartInstances adds stateless nodes to a cluster of three, and returns them.
+// StartInstances adds instances to a cluster of three, and returns them.
 func StartInstances(c *testnode.Cluster, count int, cfg testnode.Config) (instances []*jatah.Node) {
 	cfg.Servers = testnode.Addrs(3)
 	for range count {

@@ -124,7 +124,7 @@ func Remove(n *jatah.Node, name string) bool { return SetLimits(n, ownLimitsExce
 func ownLimitsExcept(n *jatah.Node, name string) []jatah.Limit {
 	return slices.DeleteFunc(n.Limits(), func(l jatah.Limit) bool {
 		r := Internal(n).Registry()
-		fromDefine := r.UsesDefault(l.Name) && !Internal(n).Stateless() // there, the own limits are defaults too
+		fromDefine := r.UsesDefault(l.Name) && !Internal(n).IsInstance() // there, the own limits are defaults too
 		return l.Name == name || r.Published(l.Name) || fromDefine || r.Adopted(l.Name)
 	})
 }

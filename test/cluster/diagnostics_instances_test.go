@@ -15,8 +15,8 @@ import (
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
-// startWithStateless starts the stateful nodes n1 to n3, and the stateless nodes on the hosts 4 to 6.
-func startWithStateless(t *testing.T, limits ...jatah.Limit) *testnode.Cluster {
+// startSixNodes starts the stateful nodes n1 to n3, and the instances on the hosts 4 to 6.
+func startSixNodes(t *testing.T, limits ...jatah.Limit) *testnode.Cluster {
 	c := testnode.StartCluster(t, 3, testnode.Config{Limits: limits})
 	for i := 4; i <= 6; i++ {
 		c.Start(i, testnode.Config{Servers: testnode.Addrs(3)})
@@ -25,11 +25,11 @@ func startWithStateless(t *testing.T, limits ...jatah.Limit) *testnode.Cluster {
 	return c
 }
 
-func TestKilledStatelessNodesRaiseNoAlarm(t *testing.T) {
+func TestKilledInstancesRaiseNoAlarm(t *testing.T) {
 	scale.SkipIfSmall(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := startWithStateless(t, slowLimit)
+		c := startSixNodes(t, slowLimit)
 		spend(t, c.Node(5), "k", 7)
 		var observers sync.WaitGroup
 		for _, host := range []int{1, 4} {
@@ -65,11 +65,11 @@ func wantNoAlarm(t *testing.T, node *jatah.Node, seen uint64) {
 	expect.Equal(t, name+": instances", n.Info().Instances, 1)
 }
 
-func TestKeysIncludeTheSharesOfStatelessNodes(t *testing.T) {
+func TestKeysIncludeTheSharesOfInstances(t *testing.T) {
 	scale.SkipIfSmall(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := startWithStateless(t, jatah.Limit{Name: "api", Rate: jatah.PerDay(60), Mode: jatah.Split})
+		c := startSixNodes(t, jatah.Limit{Name: "api", Rate: jatah.PerDay(60), Mode: jatah.Split})
 		spend(t, c.Node(4), "k", 2)
 		if got := listKeys(t, c.Node(1), inspect.KeysQuery{Limit: "api"}); len(got) != 1 || got[0].Used != 2 {
 			t.Errorf("got %+v, want one key that has used 2", got)

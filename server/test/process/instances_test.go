@@ -25,7 +25,7 @@ const (
 
 var dailyLimit = fmt.Sprintf("daily=%d/d", dailyQuota)
 
-// twoTiers is three servers with state_dir, and stateless instances.
+// twoTiers is three servers with state_dir, and instances.
 type twoTiers struct {
 	t                  *testing.T
 	dir                string
@@ -108,7 +108,7 @@ func (f *twoTiers) checkQuotasAcross(fault func()) {
 	}
 }
 
-func TestQuotaOutlivesAllStatelessInstances(t *testing.T) {
+func TestQuotaOutlivesAllInstances(t *testing.T) {
 	f := startTwoTiers(t)
 	f.checkQuotasAcross(func() {
 		for _, s := range f.instances {
@@ -120,7 +120,7 @@ func TestQuotaOutlivesAllStatelessInstances(t *testing.T) {
 	})
 }
 
-func TestStatelessInstancesOutliveAllServers(t *testing.T) {
+func TestInstancesOutliveAllServers(t *testing.T) {
 	outage, args := 8*time.Second, []string{"--grace", "3s"}
 	if *longOutage {
 		outage, args = 2*time.Minute, nil

@@ -69,7 +69,7 @@ func (b *balanced) closeAll() {
 	}
 }
 
-// dialing returns the configuration of the stateless node s<i>, whose balancer leads to some hosts.
+// dialing returns the configuration of the instance s<i>, whose balancer leads to some hosts.
 func (w *world) dialing(i int, backends ...int) Config {
 	return Config{
 		Name: fmt.Sprint("s", i), Servers: []string{balancerAddr}, Logger: quiet(),
@@ -90,7 +90,7 @@ func (n *node) splicedStreams() (count int) {
 	return count
 }
 
-func TestAStatelessNodeReachesAllServersThroughOne(t *testing.T) {
+func TestAnInstanceReachesAllServersThroughOne(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
 		s4, s5 := w.start(4, w.dialing(4, 1)), w.start(5, w.dialing(5, 1, 2, 3))
@@ -99,9 +99,9 @@ func TestAStatelessNodeReachesAllServersThroughOne(t *testing.T) {
 		expect.Equal(t, "spliced streams", []int{s4.splicedStreams(), s5.splicedStreams()}, []int{2, 0})
 		s4.mustEcho(t, "n3")
 		n2.mustEcho(t, "s4")
-		expect.Equal(t, "message to another stateless node", s4.Send("s5", nil), rpc.ErrUnknownMember)
+		expect.Equal(t, "message to another instance", s4.Send("s5", nil), rpc.ErrUnknownMember)
 		_, err := n1.gossip.dialMember(process(s5.inc))
-		expect.Equal(t, "splice to a stateless node", err, rpc.ErrUnknownMember)
+		expect.Equal(t, "splice to an instance", err, rpc.ErrUnknownMember)
 
 		s4.balancer().route(1, 2, 3)
 		w.within(time.Minute, "all streams are direct", func() bool { return s4.splicedStreams() == 0 })
@@ -117,8 +117,8 @@ func TestAStatelessNodeReachesAllServersThroughOne(t *testing.T) {
 	})
 }
 
-// A stateless node has no gossip, so any path that reached for it would panic.
-func TestAStatelessNodeNeedsNoGossip(t *testing.T) {
+// An instance has no gossip, so any path that reached for it would panic.
+func TestAnInstanceNeedsNoGossip(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, s2 := w.start(1, w.joining("n1")), w.start(2, w.dialing(2, 1))
 		w.wantMembers("n1 s2", n1, s2)
@@ -198,7 +198,7 @@ func TestRequestsRunOnceAcrossStreams(t *testing.T) {
 	})
 }
 
-func TestAStatelessMemberIsNeverLostOrDead(t *testing.T) {
+func TestAnInstanceIsNeverLostOrDead(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		var log testlog.Log
 		cfg := w.joining("n1")
@@ -240,7 +240,7 @@ func TestAServerIsNotUnconnectedWhileItsStreamIsReplaced(t *testing.T) {
 	})
 }
 
-func TestStartOfAStatelessNodeWithOtherSettings(t *testing.T) {
+func TestStartOfAnInstanceWithOtherSettings(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Config)
 		want   error
@@ -288,7 +288,7 @@ func TestOnlyARejectionByAllServersFailsTheStart(t *testing.T) {
 	})
 }
 
-func TestAStatelessNodeFollowsTheSettingsOfTheServers(t *testing.T) {
+func TestAnInstanceFollowsTheSettingsOfTheServers(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		var interval atomic.Int64
 		began := time.Now()
@@ -323,7 +323,7 @@ func TestAStatelessNodeFollowsTheSettingsOfTheServers(t *testing.T) {
 	})
 }
 
-func TestAStatelessNodeLooksBeyondAServerThatIsCutOff(t *testing.T) {
+func TestAnInstanceLooksBeyondAServerThatIsCutOff(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, _, _ := w.three()
 		for _, other := range []int{2, 3} {
@@ -335,7 +335,7 @@ func TestAStatelessNodeLooksBeyondAServerThatIsCutOff(t *testing.T) {
 	})
 }
 
-func TestWritesOfAStatelessNodeReachAll(t *testing.T) {
+func TestWritesOfAnInstanceReachAll(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		_, rs := w.registered(3)
 		put(t, rs[0], "early", "1")
@@ -363,7 +363,7 @@ func TestWritesOfAStatelessNodeReachAll(t *testing.T) {
 }
 
 // A changed limit must arrive within two seconds, even if its push is missed and no stream reconnects.
-func TestAStatelessNodeRepairsAMissedPush(t *testing.T) {
+func TestAnInstanceRepairsAMissedPush(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		_, rs := w.registered(3)
 		s4 := w.start(4, w.dialing(4, 1, 2, 3))
@@ -373,7 +373,7 @@ func TestAStatelessNodeRepairsAMissedPush(t *testing.T) {
 			for _, push := range rs[0].Pushes([]string{"a"}) {
 				expect.Equal(t, "errors of the other servers", errors.Join(rs[1].Apply(push), rs[2].Apply(push)), nil)
 			}
-			w.within(2*time.Second, "the stateless node has the write", func() bool {
+			w.within(2*time.Second, "the instance has the write", func() bool {
 				return content(s4.cfg.Register) == content(rs[0])
 			})
 		}

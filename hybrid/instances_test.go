@@ -13,24 +13,24 @@ import (
 	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
-// mixed is a quiet world of some stateful nodes, followed by stateless ones. One more stateless node may join.
-func mixed(t testing.TB, stateful, stateless int, s Spec) *world {
-	return newWorld(t, scale.FirstSeed(), stateful+stateless+1, s, 1).startMixed(stateful, stateless)
+// mixed is a quiet world of some stateful nodes, followed by instances. One more instance may join.
+func mixed(t testing.TB, stateful, instances int, s Spec) *world {
+	return newWorld(t, scale.FirstSeed(), stateful+instances+1, s, 1).startMixed(stateful, instances)
 }
 
 // mixedWAN is like mixed, for nodes that are configured as far apart.
-func mixedWAN(t testing.TB, stateful, stateless int, s Spec) *world {
-	w := newWorld(t, scale.FirstSeed(), stateful+stateless+1, s, 1)
+func mixedWAN(t testing.TB, stateful, instances int, s Spec) *world {
+	w := newWorld(t, scale.FirstSeed(), stateful+instances+1, s, 1)
 	w.cfg.WAN = true
-	return w.startMixed(stateful, stateless)
+	return w.startMixed(stateful, instances)
 }
 
-func (w *world) startMixed(stateful, stateless int) *world {
+func (w *world) startMixed(stateful, instances int) *world {
 	for _, n := range w.nodes[stateful:] {
-		n.stateless = true
+		n.isInstance = true
 	}
 	w.gossipDelay = ms
-	return w.start(stateful + stateless).giveAllowances()
+	return w.start(stateful + instances).giveAllowances()
 }
 
 // awaitMembers runs the world until the first node counts so many members.
@@ -48,7 +48,7 @@ func (w *world) spendAllowances(key string) (tokens []int) {
 	return tokens
 }
 
-func TestStatelessMembersComeAndGoWithoutRevokingAllowances(t *testing.T) {
+func TestInstancesComeAndGoWithoutRevokingAllowances(t *testing.T) {
 	w := mixed(t, 1, 2, perMinute(120))
 	a, epoch := w.nodes[1].user("k"), w.nodes[0].e.Info().Epoch
 	w.every(ms, func() { a.check(a.hasAllowance(), "the allowance is gone at %d ms", w.now/ms) })
@@ -121,7 +121,7 @@ func TestHybridExceedsAWindowOnceByTheStatedExcess(t *testing.T) {
 	}
 }
 
-func TestADeadStatelessNodeDelaysOneRecallAndNoViewChange(t *testing.T) {
+func TestADeadInstanceDelaysOneRecallAndNoViewChange(t *testing.T) {
 	w := mixed(t, 3, 2, perMinute(100))
 	w.nodes[4].kill()
 	w.nodes[4].hostDown = true
@@ -139,7 +139,7 @@ func TestADeadStatelessNodeDelaysOneRecallAndNoViewChange(t *testing.T) {
 	}
 }
 
-func TestAStatelessNodeWaitsForTheRecallOfADistantOne(t *testing.T) {
+func TestAnInstanceWaitsForTheRecallOfADistantOne(t *testing.T) {
 	w := mixedWAN(t, 3, 2, inMode(perMinute(100), Auto, FallbackDeny))
 	w.nodes[4].distance = 40 * ms
 	for range 15 {
@@ -149,7 +149,7 @@ func TestAStatelessNodeWaitsForTheRecallOfADistantOne(t *testing.T) {
 }
 
 // One of two stateful nodes would enforce the whole limit after 3 s, and bootstrap a cluster after grace.
-func TestAStatelessNodeNeverContinuesAlone(t *testing.T) {
+func TestAnInstanceNeverContinuesAlone(t *testing.T) {
 	w := mixed(t, 1, 1, slow(100))
 	w.nodes[0].kill()
 	w.detect()
@@ -158,7 +158,7 @@ func TestAStatelessNodeNeverContinuesAlone(t *testing.T) {
 	expect.Equal(t, "admitted tokens and owned partitions", []int{n.takes("k", 200), n.e.Info().Owned}, []int{50, 0})
 }
 
-func TestAnIdleStatelessNodeSendsLittle(t *testing.T) {
+func TestAnIdleInstanceSendsLittle(t *testing.T) {
 	scale.SkipIfSmall(t)
 	w := mixed(t, 3, 20, slow(100))
 	w.sleep(2 * sec)
@@ -192,7 +192,7 @@ func (w *world) takesAtAll(key string) (admitted int) {
 	return admitted
 }
 
-func TestStatelessNodesSplitALimitExactly(t *testing.T) {
+func TestInstancesSplitALimitExactly(t *testing.T) {
 	w := mixed(t, 2, 8, inMode(slow(15), Split, FallbackShare))
 	for i := range 20 {
 		expect.Equal(t, "admitted by 10 nodes", w.takesAtAll(fmt.Sprint("old", i)), 15)
@@ -209,18 +209,18 @@ func TestStatelessNodesSplitALimitExactly(t *testing.T) {
 	expect.Equal(t, "K and the listed members", []int{info.MemberCount, len(info.Members)}, []int{11, 3})
 }
 
-func TestAStatelessNodeOutsideTheClusterCountsTheConnectedOnes(t *testing.T) {
+func TestAnInstanceOutsideTheClusterCountsTheConnectedOnes(t *testing.T) {
 	w := newWorld(t, scale.FirstSeed(), 5, slow(100), 1)
 	w.cfg.Expect = 3 // so that the only stateful node does not bootstrap
 	for i, n := range w.nodes {
-		n.stateless = i > 0
+		n.isInstance = i > 0
 		w.revive(n)
 	}
 	w.sleep(4 * sec)
 	expect.Equal(t, "admitted", w.nodes[1].takes("k", 100), 20)
 }
 
-func TestAStatelessNodeKeepsItsShareUntilANewClusterAdmitsIt(t *testing.T) {
+func TestAnInstanceKeepsItsShareUntilANewClusterAdmitsIt(t *testing.T) {
 	w := mixed(t, 1, 4, slow(100))
 	server, n := w.nodes[0], w.nodes[1]
 	server.kill()
@@ -230,11 +230,11 @@ func TestAStatelessNodeKeepsItsShareUntilANewClusterAdmitsIt(t *testing.T) {
 	}
 	w.revive(server)
 	w.until(5*sec, "a larger share", func() bool { return n.e.members.Routes().Nodes < 5 })
-	admitted := slices.ContainsFunc(n.e.Info().Members, func(m MemberInfo) bool { return m.Stateless && m.InView })
+	admitted := slices.ContainsFunc(n.e.Info().Members, func(m MemberInfo) bool { return m.IsInstance && m.InView })
 	expect.Equal(t, "the new cluster has admitted it", admitted, true)
 }
 
-func TestAResetAtAStatelessNodeReachesTheOthersBeforeItReturns(t *testing.T) {
+func TestAResetAtAnInstanceReachesTheOthersBeforeItReturns(t *testing.T) {
 	w := mixed(t, 3, 2, slow(10))
 	a, b := w.nodes[3].user("k"), w.nodes[4].user("k")
 	b.passes(10)
@@ -254,7 +254,7 @@ func TestAResetOfASplitLimitOutlastsADeadRelay(t *testing.T) {
 	expect.Equal(t, "admitted by the four nodes that it has reached", w.takesAtAll("k"), 8)
 }
 
-func TestAReleaseReachesAStatelessIssuerWithoutTheOwner(t *testing.T) {
+func TestAReleaseReachesAnIssuingInstanceWithoutTheOwner(t *testing.T) {
 	w := mixed(t, 3, 2, atOnce(5))
 	issuer, other := w.nodes[3], w.nodes[4]
 	p, _ := issuer.limit.AcquireDetached(issuer.ctx(), "k", 0)
@@ -265,35 +265,35 @@ func TestAReleaseReachesAStatelessIssuerWithoutTheOwner(t *testing.T) {
 }
 
 // bytesOfAJoin returns what all nodes send in the period of a join, beyond what they sent in the period before.
-func bytesOfAJoin(t *testing.T, stateless int) (sum int) {
+func bytesOfAJoin(t *testing.T, instances int) (sum int) {
 	// Both periods must hold the same number of renewals and of heartbeats, so the period is a multiple of each interval.
 	const period = lease.RenewalTicks * idleRound
-	w := mixed(t, 3, stateless, inMode(perMinute(10), Hybrid, FallbackShare))
+	w := mixed(t, 3, isInstance, inMode(perMinute(10), Hybrid, FallbackShare))
 	w.steady = true
 	w.sleep(period) // until the heartbeats that measure new peers have ended
 	w.onPacket = func(msg []byte) { sum += len(msg) }
 	w.sleep(period)
 	sum = -sum
-	w.revive(w.nodes[3+stateless])
+	w.revive(w.nodes[3+instances])
 	w.sleep(period)
-	expect.Equal(t, "members", w.nodes[3].e.Info().MemberCount, 4+stateless)
+	expect.Equal(t, "members", w.nodes[3].e.Info().MemberCount, 4+instances)
 	return sum
 }
 
 // One more holder leaves each allowance as large as it was, so the owners recall none.
 func TestAJoinThatShrinksNoAllowanceRecallsNothing(t *testing.T) {
 	scale.SkipIfSmall(t)
-	const stateless = 60
-	w := mixed(t, 3, stateless, inMode(perMinute(10), Hybrid, FallbackShare))
+	const instances = 60
+	w := mixed(t, 3, isInstance, inMode(perMinute(10), Hybrid, FallbackShare))
 	w.sleep(sec)
 	recalls := w.countSent(allowance.KindRecall)
-	w.revive(w.nodes[3+stateless])
-	w.awaitMembers(4 + stateless)
+	w.revive(w.nodes[3+instances])
+	w.awaitMembers(4 + instances)
 	w.sleep(sec)
 	expect.Equal(t, "recalls", *recalls, 0)
 }
 
-func TestAJoinCostsEachOtherStatelessNodeOneSmallMessage(t *testing.T) {
+func TestAJoinCostsEachOtherInstanceOneSmallMessage(t *testing.T) {
 	scale.SkipIfSmall(t)
 	few, many := bytesOfAJoin(t, 10), bytesOfAJoin(t, 60)
 	expect.InRange(t, "bytes for each of 50 more nodes", (many-few)/50, 1, 120)

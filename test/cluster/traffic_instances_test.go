@@ -19,8 +19,8 @@ import (
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
-// startMixed starts three stateful nodes and some stateless ones. Hosts that are added later are stateless too.
-func startMixed(cc *checked.Cluster, stateless int) {
+// startMixed starts three stateful nodes and some instances. Hosts that are added later are instances too.
+func startMixed(cc *checked.Cluster, instances int) {
 	cc.T.Helper()
 	cc.Tune = func(c *testnode.Config) {
 		c.Join = testnode.Addrs(3)
@@ -28,10 +28,10 @@ func startMixed(cc *checked.Cluster, stateless int) {
 			c.Join, c.Servers = nil, c.Join
 		}
 	}
-	cc.Start(3 + stateless)
+	cc.Start(3 + instances)
 }
 
-// replaceInstances is a deployment that replaces the stateless nodes, five at a time.
+// replaceInstances is a deployment that replaces the instances, five at a time.
 func replaceInstances(cc *checked.Cluster, stop func(*checked.Host)) {
 	for old := range slices.Chunk(cc.Up()[3:], 5) {
 		cc.Add(len(old))
@@ -47,7 +47,7 @@ func replaceInstances(cc *checked.Cluster, stop func(*checked.Host)) {
 	}
 }
 
-func TestLosingStatelessNodesLosesNoQuota(t *testing.T) {
+func TestLosingInstancesLosesNoQuota(t *testing.T) {
 	scale.SkipIfSmall(t)
 	t.Parallel()
 	checked.Run(t, jatah.Limit{Name: "daily", Rate: jatah.PerDay(1000)}, 300, func(cc *checked.Cluster) {
@@ -164,8 +164,8 @@ func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
 	})
 }
 
-// Only the stateless nodes define the limits. One of them calls, and the other one observes.
-func TestTheAPIOnStatelessNodes(t *testing.T) {
+// Only the instances define the limits. One of them calls, and the other one observes.
+func TestTheAPIOnInstances(t *testing.T) {
 	t.Parallel()
 	for _, stateful := range []int{1, 3} {
 		synctest.Test(t, func(t *testing.T) {

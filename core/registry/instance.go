@@ -24,7 +24,7 @@ const (
 	outvotedTimeout = 30 * time.Second
 )
 
-// instanceOffer is what a stateless node tells its servers.
+// instanceOffer is what an instance tells its servers.
 type instanceOffer struct {
 	Limits    []offeredLimit // sorted by name; a Definition that is too large to be adopted is empty
 	NamesHash uint64         // of the names in Limits; see answer
@@ -40,8 +40,8 @@ func decodeInstanceOffer(encoded []byte) *instanceOffer {
 	return &o
 }
 
-// stateless is a stateless node's side of the exchange with its servers. Only one goroutine uses it.
-type stateless struct {
+// instance is an instance's side of the exchange with its servers. Only one goroutine uses it.
+type instance struct {
 	r        *Registry
 	offer    instanceOffer
 	encoded  map[*spec.Spec][]byte // the definitions in offer, so that each Define encodes only one
@@ -51,7 +51,7 @@ type stateless struct {
 
 // followServers exchanges limits with the servers until the node ends.
 func (r *Registry) followServers() {
-	s := stateless{r: r}
+	s := instance{r: r}
 	poll := time.NewTimer(pollInterval)
 	defer poll.Stop()
 	for {
@@ -80,7 +80,7 @@ func (r *Registry) followServers() {
 
 // offerLimits tells the servers the definitions of this node's program. It includes those that an operator has
 // replaced, so that the servers already have them when the operator's definition is removed.
-func (s *stateless) offerLimits() {
+func (s *instance) offerLimits() {
 	own := s.r.programLimits()
 	encoded, hash, free := map[*spec.Spec][]byte{}, xxhash.New(), maxAdoptedBytes
 	s.offer.Limits = nil
@@ -104,12 +104,12 @@ func (s *stateless) offerLimits() {
 	s.sendOffer()
 }
 
-func (s *stateless) sendOffer() {
+func (s *instance) sendOffer() {
 	s.offer.Proposed = s.proposals()
 	s.r.parts.Cluster.SetOffer(wire.Marshal(&s.offer))
 }
 
-func (s *stateless) proposals() (names []string) {
+func (s *instance) proposals() (names []string) {
 	for _, l := range s.offer.Limits {
 		if s.r.isOutvoted(l) && s.outvoted[l.Name] <= proposalTime {
 			names = append(names, l.Name)
@@ -119,7 +119,7 @@ func (s *stateless) proposals() (names []string) {
 }
 
 // advanceOutvoted adds pollInterval to the time of each outvoted definition, and warns at outvotedTimeout.
-func (s *stateless) advanceOutvoted() {
+func (s *instance) advanceOutvoted() {
 	r, outvoted := s.r, map[string]time.Duration{}
 	for _, l := range s.offer.Limits {
 		if r.isOutvoted(l) {
