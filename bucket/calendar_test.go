@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
-func monthly(t *testing.T, zone string) *Rule {
+func monthly(t *testing.T, zone string) *Meter {
 	t.Helper()
 	return mustCompile(t, Spec{Algorithm: "fixed_window", Rates: []Rate{Per(1000, month)}, Calendar: "month",
 		Timezone: zone})
@@ -53,10 +53,10 @@ func TestMonthsAgainstAWalkThroughTheDates(t *testing.T) {
 			t.Fatal(err)
 		}
 		dates := walkDates(zone, c.from, c.to)
-		rule, first := monthly(t, c.zone), 0
+		meter, first := monthly(t, c.zone), 0
 		for i, next := range dates {
 			if next.date.Day() == 1 {
-				checkMonth(t, rule, dates[first:i], next.at)
+				checkMonth(t, meter, dates[first:i], next.at)
 				first = i
 			}
 		}
@@ -64,7 +64,7 @@ func TestMonthsAgainstAWalkThroughTheDates(t *testing.T) {
 }
 
 // checkMonth exhausts the key on each of the given days. It must stay empty until end, and be full from then on.
-func checkMonth(t *testing.T, rule *Rule, days []dayStart, end Instant) {
+func checkMonth(t *testing.T, meter *Meter, days []dayStart, end Instant) {
 	t.Helper()
 	for _, d := range days {
 		for _, now := range []Instant{d.at, d.at.Add(30 * time.Minute), d.at.Add(22 * time.Hour)} {
@@ -72,24 +72,24 @@ func checkMonth(t *testing.T, rule *Rule, days []dayStart, end Instant) {
 				continue
 			}
 			var s State
-			o, _ := rule.Take(&s, now, 1000)
+			o, _ := meter.Take(&s, now, 1000)
 			left := end.Sub(now)
-			toldRight := o.Reset == left && rule.Wait(s, now, 1) == left && left <= rule.Retention()
-			refillsAtEnd := rule.Remaining(s, end.Add(-1)) == 0 && rule.Remaining(s, end) == 1000
+			toldRight := o.Reset == left && meter.Wait(s, now, 1) == left && left <= meter.Retention()
+			refillsAtEnd := meter.Remaining(s, end.Add(-1)) == 0 && meter.Remaining(s, end) == 1000
 			if !toldRight || !refillsAtEnd {
-				t.Fatalf("%s at %v: %+v, want an end at %v", rule, now.Time().UTC(), o, end.Time().UTC())
+				t.Fatalf("%s at %v: %+v, want an end at %v", meter, now.Time().UTC(), o, end.Time().UTC())
 			}
 		}
 	}
 }
 
 func TestARefundStaysInItsMonth(t *testing.T) {
-	rule := monthly(t, "")
+	meter := monthly(t, "")
 	taken := wall(t, "2023-02-28T23:00:00Z")
-	s := rule.Charge(State{}, taken, 400)
-	s = rule.Refund(s, taken.Add(time.Minute), 100, Taken{Ago: time.Minute})
-	expect.Equal(t, "tokens after a refund in the same month", rule.Remaining(s, s.Updated), 700)
+	s := meter.Charge(State{}, taken, 400)
+	s = meter.Refund(s, taken.Add(time.Minute), 100, Taken{Ago: time.Minute})
+	expect.Equal(t, "tokens after a refund in the same month", meter.Remaining(s, s.Updated), 700)
 	now := taken.Add(2 * time.Hour)
-	s = rule.Refund(rule.Charge(s, now, 500), now, 300, Taken{Ago: 2 * time.Hour})
-	expect.Equal(t, "tokens after a refund for the month before", rule.Remaining(s, now), 500)
+	s = meter.Refund(meter.Charge(s, now, 500), now, 300, Taken{Ago: 2 * time.Hour})
+	expect.Equal(t, "tokens after a refund for the month before", meter.Remaining(s, now), 500)
 }

@@ -44,20 +44,20 @@ func TestImport(t *testing.T) {
 		{"anchored, without a time", anchored, 0, Imported{Used: 50}, 50, 32 * day, false},
 		{"anchored, debt", anchored, 0, Imported{Used: 30000, ResetAt: in(day)}, 30000, day, false},
 	} {
-		rule, err := Compile(c.spec)
+		meter, err := Compile(c.spec)
 		if err != nil {
 			t.Fatal(err)
 		}
-		s, short := rule.Import(rule.Charge(State{}, now, c.has), now, c.row)
-		if used, reset := rule.Usage(s, now)[0].Used, rule.Reset(s, now); used != c.used || reset != c.reset {
+		s, short := meter.Import(meter.Charge(State{}, now, c.has), now, c.row)
+		if used, reset := meter.Usage(s, now)[0].Used, meter.Reset(s, now); used != c.used || reset != c.reset {
 			t.Errorf("%s: %d are used for %v, want %d for %v", c.name, used, reset, c.used, c.reset)
 		}
 		if short != c.short {
 			t.Errorf("%s: short is %v", c.name, short)
 		}
 		if later := in(time.Minute); c.row.ResetAt != 0 {
-			s, _ = rule.Import(s, later, c.row)
-			if got, want := rule.Reset(s, later), c.reset-time.Minute; got != want {
+			s, _ = meter.Import(s, later, c.row)
+			if got, want := meter.Reset(s, later), c.reset-time.Minute; got != want {
 				t.Errorf("%s: after a second import, the key is full in %v, want %v", c.name, got, want)
 			}
 		}
@@ -65,7 +65,7 @@ func TestImport(t *testing.T) {
 }
 
 func TestImportIntoAnAnchoredWindowThatBeganEarlier(t *testing.T) {
-	rule := mustCompile(t, Spec{Algorithm: "anchored_window", Rates: []Rate{Per(3000, 32*day)}})
+	meter := mustCompile(t, Spec{Algorithm: "anchored_window", Rates: []Rate{Per(3000, 32*day)}})
 	began := wall(t, "2027-04-01T00:00:00Z")
 	now := began.Add(30 * day)
 	for _, c := range []struct {
@@ -80,11 +80,11 @@ func TestImportIntoAnAnchoredWindowThatBeganEarlier(t *testing.T) {
 		{"a distant end", Imported{Used: 500, ResetAt: now.Add(33 * day)}, 500, 2 * day},
 		{"no usage", Imported{ResetAt: now.Add(day)}, 100, 2 * day},
 	} {
-		s := rule.Charge(State{}, began, 100)
+		s := meter.Charge(State{}, began, 100)
 		for _, after := range []time.Duration{0, time.Hour} { // the second import changes nothing
 			at := now.Add(after)
-			s, _ = rule.Import(s, at, c.row)
-			if used, reset := rule.Usage(s, at)[0].Used, rule.Reset(s, at); used != c.used || reset != c.reset-after {
+			s, _ = meter.Import(s, at, c.row)
+			if used, reset := meter.Usage(s, at)[0].Used, meter.Reset(s, at); used != c.used || reset != c.reset-after {
 				t.Errorf("%s, after %v: %d are used for %v, want %d for %v", c.name, after, used, reset, c.used, c.reset-after)
 			}
 		}
@@ -94,12 +94,12 @@ func TestImportIntoAnAnchoredWindowThatBeganEarlier(t *testing.T) {
 func TestAFixedWindowOutlastsARowThatEndsEarlier(t *testing.T) {
 	now, end := wall(t, "2027-04-11T12:00:00Z"), wall(t, "2027-04-12T00:00:00Z")
 	for _, calendar := range []string{"", "day"} {
-		rule := mustCompile(t, Spec{Algorithm: "fixed_window", Rates: []Rate{Per(10, day)}, Calendar: calendar})
+		meter := mustCompile(t, Spec{Algorithm: "fixed_window", Rates: []Rate{Per(10, day)}, Calendar: calendar})
 		for resetAt, want := range map[Instant]bool{
 			0: false, end.Add(-time.Hour): true, end.Add(-maxSkew): false, end: false, end.Add(time.Hour): false,
 		} {
-			if got := rule.Outlasts(Imported{Used: 1, ResetAt: resetAt}, now); got != want {
-				t.Errorf("%s with a reset at %v: got %t, want %t", rule, resetAt.Time().UTC(), got, want)
+			if got := meter.Outlasts(Imported{Used: 1, ResetAt: resetAt}, now); got != want {
+				t.Errorf("%s with a reset at %v: got %t, want %t", meter, resetAt.Time().UTC(), got, want)
 			}
 		}
 	}

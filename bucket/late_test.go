@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// wantUsed checks the usage of both rates of a rule.
-func wantUsed(t *testing.T, r *Rule, s State, now Instant, want [2]int64) {
+// wantUsed checks the usage of both rates of a meter.
+func wantUsed(t *testing.T, r *Meter, s State, now Instant, want [2]int64) {
 	t.Helper()
 	for i, a := range r.rates {
 		b := a.(*tokenBucket)

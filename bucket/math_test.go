@@ -26,7 +26,7 @@ func TestABurstEndsAtTheFirstDenial(t *testing.T) {
 	for _, burst := range []int64{1, 2, 7, 100} {
 		for _, perSecond := range []int64{11, 16, 20, 50, 1000} {
 			rate, arrivals := Per(10, time.Second), Per(perSecond, time.Second)
-			rule, err := Compile(Spec{Rates: []Rate{rate}, Burst: burst})
+			meter, err := Compile(Spec{Rates: []Rate{rate}, Burst: burst})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -34,11 +34,11 @@ func TestABurstEndsAtTheFirstDenial(t *testing.T) {
 			served, now := int64(0), time.Duration(0)
 			for ; ; served++ {
 				now = time.Duration(served) * time.Second / time.Duration(perSecond)
-				if outcome, _ := rule.Take(&state, Instant(now), 1); !outcome.OK {
+				if outcome, _ := meter.Take(&state, Instant(now), 1); !outcome.OK {
 					break
 				}
 			}
-			what := rule.String() + " at " + arrivals.String()
+			what := meter.String() + " at " + arrivals.String()
 			expect.Equal(t, "requests of "+what, BurstRequests(burst, rate, arrivals), served)
 			expect.Equal(t, "duration of "+what, BurstDuration(burst, rate, arrivals), now)
 		}
@@ -53,22 +53,22 @@ func TestAverageBurst(t *testing.T) {
 		"burst_rate=7/s,burst_threshold=2/s,burst_time=32s":         10 * time.Second,
 		"burst_rate=100/s,burst_threshold=99/s,burst_time=8s":       8 * time.Second,
 	} {
-		rule, err := Parse("2/s,algorithm=burst_average," + text)
+		meter, err := Parse("2/s,algorithm=burst_average," + text)
 		if err != nil {
 			t.Fatal(err)
 		}
-		lasts, serves := AverageBurst(rule.Spec(), Rate{})
+		lasts, serves := AverageBurst(meter.Spec(), Rate{})
 		expect.Equal(t, text, lasts, want)
 		var state State
 		var served int64
-		for now := Instant(0); now < Instant(lasts); now = now.Add(rule.Wait(state, now, 1)) {
-			state = rule.Charge(state, now, 1)
+		for now := Instant(0); now < Instant(lasts); now = now.Add(meter.Wait(state, now, 1)) {
+			state = meter.Charge(state, now, 1)
 			served++
 		}
 		expect.Equal(t, text+": requests", serves, served)
-		next := Instant(lasts + rule.Wait(state, Instant(lasts), 1))
-		state = rule.Charge(state, next, 1)
-		if wait := rule.Wait(state, next, 1); wait.Round(time.Millisecond) != time.Second/2 {
+		next := Instant(lasts + meter.Wait(state, Instant(lasts), 1))
+		state = meter.Charge(state, next, 1)
+		if wait := meter.Wait(state, next, 1); wait.Round(time.Millisecond) != time.Second/2 {
 			t.Errorf("%s: after the burst, a token comes in %v", text, wait)
 		}
 	}

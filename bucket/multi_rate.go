@@ -97,10 +97,10 @@ func (m multiRate) add(s, other State, now Instant, limit int64) []byte {
 	return m.rewrite(s, m, func(i int, part State) []byte { return m[i].add(part, m.part(other, i), now, limit) })
 }
 
-// Narrowest returns the rule of only the rate with the smallest burst, which is Limit, and the next larger burst of any
-// other rate. For 100/min and 10000/day, these are 100/min and 10,000. A rule with one rate returns itself and
+// Narrowest returns the meter of only the rate with the smallest burst, which is Limit, and the next larger burst of
+// any other rate. For 100/min and 10000/day, these are 100/min and 10,000. A meter with one rate returns itself and
 // math.MaxInt64.
-func (r *Rule) Narrowest() (narrowest *Rule, nextBurst int64) {
+func (r *Meter) Narrowest() (narrowest *Meter, nextBurst int64) {
 	if len(r.rates) == 1 {
 		return r, math.MaxInt64
 	}
@@ -109,7 +109,7 @@ func (r *Rule) Narrowest() (narrowest *Rule, nextBurst int64) {
 		bursts[i] = capacity(a)
 	}
 	i := slices.Index(bursts, slices.Min(bursts))
-	narrowest = &Rule{spec: r.spec, rates: r.rates[i : i+1], k: r.k, rank: r.rank}
+	narrowest = &Meter{spec: r.spec, rates: r.rates[i : i+1], k: r.k, rank: r.rank}
 	narrowest.whole = narrowest
 	narrowest.spec.Rates = r.spec.Rates[i : i+1]
 	if i > 0 { // only the first rate has a burst of its own
@@ -119,7 +119,7 @@ func (r *Rule) Narrowest() (narrowest *Rule, nextBurst int64) {
 }
 
 // WaitWider is Wait for only those rates whose burst is at least n, so n may be above Limit.
-func (r *Rule) WaitWider(s State, now Instant, n int64) (longest time.Duration) {
+func (r *Meter) WaitWider(s State, now Instant, n int64) (longest time.Duration) {
 	at := s.clock(now)
 	for i, a := range r.rates {
 		if capacity(a) >= n {

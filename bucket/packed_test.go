@@ -29,7 +29,7 @@ func TestPackedAgreesWithItsRule(t *testing.T) {
 			if now >= end {
 				origin, end = p.Span(now)
 				word, fits = p.Pack(s, origin, now)
-			} else if rng.IntN(20) == 0 { // create a debt through the Rule
+			} else if rng.IntN(20) == 0 { // create a debt through the Meter
 				s = r.Charge(s, now, n)
 				word, fits = p.Pack(r.Charge(p.Unpack(nil, word, origin, now), now, n), origin, now)
 			}

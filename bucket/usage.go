@@ -20,7 +20,7 @@ func (u Usage) ResetTime() time.Time {
 
 // Usage returns the usage of each rate, in the order of Spec.Rates. Limit minus Remaining is no substitute: a key that
 // has used 855 of 1000/day still has all tokens of 100/s.
-func (r *Rule) Usage(s State, now Instant) []Usage {
+func (r *Meter) Usage(s State, now Instant) []Usage {
 	now = s.clock(now)
 	all := make([]Usage, len(r.spec.Rates))
 	for i, rate := range r.spec.Rates {

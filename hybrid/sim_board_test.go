@@ -37,7 +37,7 @@ func (s *simulation) noteAllowancesInUse() {
 func (h *chronicle) lagOf(op *operation) time.Duration {
 	k := h.k
 	mayBeFull := h.has("small low-balance set") || h.has("full memory")
-	isSlow := k.limit.policy.Slow && owner.SupportsAllowance(k.limit.policy.Rule)
+	isSlow := k.limit.policy.Slow && owner.SupportsAllowance(k.limit.policy.Meter)
 	if !isSlow || k.limit.Mode == Split || k.varies() || op.result.Guessed || mayBeFull {
 		return 0
 	}

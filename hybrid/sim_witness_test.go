@@ -48,7 +48,7 @@ func (s *simulation) noteDecider(op *operation, k *simKey, d Decision, acting *m
 		isEscrow := d.Source == model.SourceLocal && (o != n || d.AsOf != 0)
 		if o != nil && !isEscrow && n.keptItsViewSince(op.sent) && o.keptItsViewSince(op.sent) {
 			by = k.decider(tenure{o.e, o.e.members.Routes().Since}, checker.Decider{Name: "the owner " + o.name,
-				Bucket: checker.Bucket{Rules: k.upper, Excess: s.escrow(k)}})
+				Bucket: checker.Bucket{Meters: k.upper, Excess: s.escrow(k)}})
 		}
 	}
 	if by != nil && op.deciders == nil {
@@ -81,7 +81,7 @@ func (n *simNode) asActingOwner(k *simKey, op *operation) *checker.Decider {
 	}
 	k.actedAt = op.sent
 	return k.decider([2]any{n.e, k.outages},
-		checker.Decider{Name: "the acting owner " + n.name, Bucket: checker.Bucket{Rules: k.upper}})
+		checker.Decider{Name: "the acting owner " + n.name, Bucket: checker.Bucket{Meters: k.upper}})
 }
 
 // ownShare returns the bucket from which a node's fallback admits. It lasts as long as the key's backlog.
@@ -107,13 +107,13 @@ func (n *simNode) share(k *simKey, id any, nodes int, cost int64) *checker.Decid
 	}
 	if k.deciders[id] == nil {
 		d := k.decider(id, checker.Decider{Name: "the share of " + n.name, Node: n})
-		for _, rule := range k.upper {
-			d.Rules = append(d.Rules, rule.Share(nodes, 0))
+		for _, meter := range k.upper {
+			d.Meters = append(d.Meters, meter.Share(nodes, 0))
 		}
 	}
 	d := k.deciders[id]
-	for _, rule := range d.Rules {
-		d.Excess = max(d.Excess, cost-rule.Limit())
+	for _, meter := range d.Meters {
+		d.Excess = max(d.Excess, cost-meter.Limit())
 	}
 	return d
 }

@@ -44,7 +44,7 @@ func networkWarnings(limit string, overrides []spec.Override) []string {
 // hasSlowQuota reports whether the limit, or one of its plans or overrides, takes over bucket.SlowRefill to refill.
 func hasSlowQuota(l *spec.Spec) bool {
 	for variant := range spec.Variants(l) {
-		if c, err := spec.Compile(variant); err == nil && c.Rule.Retention() > bucket.SlowRefill {
+		if c, err := spec.Compile(variant); err == nil && c.Meter.Retention() > bucket.SlowRefill {
 			return true
 		}
 	}

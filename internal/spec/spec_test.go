@@ -8,7 +8,7 @@ import (
 )
 
 // Rules travel as text, and an owner drops a whole packet if it cannot read one rule.
-func FuzzRuleOfADefinition(f *testing.F) {
+func FuzzMeterOfADefinition(f *testing.F) {
 	f.Add("100/min,burst=20")
 	f.Add("10/s+1000/h,algorithm=sliding_log,max_log=50")
 	f.Add("5/d,algorithm=fixed_window,calendar=day,timezone=Europe/Berlin")
@@ -20,7 +20,7 @@ func FuzzRuleOfADefinition(f *testing.F) {
 			return
 		}
 		c, _ := spec.Compile(parsed)
-		if _, err := bucket.Parse(c.Rule.String()); err != nil {
+		if _, err := bucket.Parse(c.Meter.String()); err != nil {
 			t.Errorf("the rule of %q cannot be read back: %v", text, err)
 		}
 	})

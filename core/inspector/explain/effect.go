@@ -332,7 +332,7 @@ func allowsLess(a, b *spec.Spec) bool {
 }
 
 // debtAfter returns the longest debt of a key that has used all of one quota and then gets another. A window keeps the
-// debt until it ends, and a bucket has none: see bucket.Rule.Convert.
+// debt until it ends, and a bucket has none: see bucket.Meter.Convert.
 func debtAfter(first, then *spec.Spec) (debt int64, lasts time.Duration) {
 	isWindow := !then.HasBurst() && then.Algorithm != spec.LeakyBucket
 	ratePairs(first, then, func(high, low bucket.Rate) {

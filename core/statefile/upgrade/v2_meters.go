@@ -46,7 +46,7 @@ func readMeterDefinition(in *wire.Reader) meterDefinition {
 	return d
 }
 
-func (d *meterDefinition) compile(s bucket.Spec) (*bucket.Rule, error) {
+func (d *meterDefinition) compile(s bucket.Spec) (*bucket.Meter, error) {
 	rule, err := bucket.Compile(s)
 	if err != nil || d.shares == 0 {
 		return rule, err
@@ -142,7 +142,7 @@ func (m *meterReader) float() float64 {
 
 // charge reads the meter of one rate, and returns a state with its usage. A plain token bucket has only a level. The
 // average of burst_average is not carried over: all its usage counts as recent.
-func (m *meterReader) charge(rule *bucket.Rule, level float64, at clock.Instant) bucket.State {
+func (m *meterReader) charge(rule *bucket.Meter, level float64, at clock.Instant) bucket.State {
 	var s bucket.State
 	charge := func(ago time.Duration, tokens float64) {
 		s = rule.Charge(s, at.Add(-ago), max(0, int64(math.Round(tokens))))

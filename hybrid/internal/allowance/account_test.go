@@ -12,11 +12,11 @@ import (
 
 // Replies can arrive in any order. An older one would show the caller tokens that other nodes have spent since.
 func TestOvertakenReplyDoesNotReplaceTheBalance(t *testing.T) {
-	rule, err := bucket.Compile(bucket.Spec{Rates: []bucket.Rate{bucket.Per(100, 100*time.Hour)}})
+	meter, err := bucket.Compile(bucket.Spec{Rates: []bucket.Rate{bucket.Per(100, 100*time.Hour)}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	policy := owner.NewPolicy("api", quota.Quota{}, rule)
+	policy := owner.NewPolicy("api", quota.Quota{}, meter)
 	a := &Account{policy: &policy}
 	const first, second, third, now = 1e9, 2e9, 3e9, 4e9 // when the requests were sent, and when the replies arrive
 

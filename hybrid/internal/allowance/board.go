@@ -40,6 +40,6 @@ func (a *Account) readBoard(now clock.Instant) {
 
 // setPost stores a posted balance. A key with an allowance has at least its pool, whatever an old post says.
 func (a *Account) setPost(post lowbalance.Post, sent clock.Instant) {
-	free := max(a.policy.Rule.Limit()-post.Used, a.policy.AllowancePool())
+	free := max(a.policy.Meter.Limit()-post.Used, a.policy.AllowancePool())
 	a.setBalance(a.confirmed, free, max(0, post.FullAt.Sub(sent)), sent)
 }

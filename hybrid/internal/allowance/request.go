@@ -33,7 +33,7 @@ func (t *Table) RecordReply(r *owner.Request, reply *owner.Reply, sent clock.Ins
 	if r.Delta.Account == a.id {
 		used = r.Delta.Total
 	}
-	a.setBalance(used, a.policy.Rule.Limit()-reply.Used, reply.ResetAfter, sent)
+	a.setBalance(used, a.policy.Meter.Limit()-reply.Used, reply.ResetAfter, sent)
 	//jatah:mutant answer-does-not-confirm-low-balance-key
 	// The answer confirms the delta, which replenishes the allowance. The exception is a key with a low balance, which
 	// must get no new allowance. The owner leaves that confirmation to a sync, whose reply also carries the low-balance
@@ -64,7 +64,7 @@ func (t *Table) Known(r *owner.Request, now clock.Instant) Known {
 	known := Known{At: at, Free: a.free.Load(), ResetAfter: a.fullAt.Load().Sub(at)}
 	spent := max(0, a.total()-a.balanceUsed.Load())
 	spentAt := min(now, a.refilledAt.Load().Add(-time.Duration(spent)*a.policy.Interval))
-	refilledAt := spentAt.Add(a.policy.Rule.ResetAfter(0, spentAt, spent))
+	refilledAt := spentAt.Add(a.policy.Meter.ResetAfter(0, spentAt, spent))
 	if now < refilledAt {
 		known.Spent, known.SpentAt = spent, spentAt
 		known.Unsent = min(spent, max(0, a.total()-a.sent))

@@ -11,10 +11,10 @@ func (t *Table) OnlyShareDenies(r *owner.Request, b Balance, now clock.Instant) 
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	pending := p.backlogs[nameOf(r)]
-	if pending == nil || pending.share.rule == nil {
+	if pending == nil || pending.share.meter == nil {
 		return false
 	}
-	whole := pending.policy.Rule
+	whole := pending.policy.Meter
 	exhausted := pending.denial(r, b, now).RetryAfter > 0 || whole.Wait(pending.state, now, r.Tokens) > 0
-	return pending.share.rule != whole && !exhausted
+	return pending.share.meter != whole && !exhausted
 }

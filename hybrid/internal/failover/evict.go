@@ -64,25 +64,25 @@ func (t *Table) sweepBacklogs(p *partition, q *queue, n int, now clock.Instant) 
 // isObsolete reports whether the key has refilled, as far as this node knows, and the owner needs none of the deferred
 // requests any more. The share refills more slowly than the key, and must be full too, because a new one would be.
 func (pending *backlog) isObsolete(now clock.Instant) bool {
-	rule, s := pending.policy.Rule, &pending.share
+	meter, s := pending.policy.Meter, &pending.share
 	switch {
 	//jatah:mutant backlog-outlasts-its-permits
 	case now < max(pending.since, pending.knownFullAt, pending.deferredUntil):
 		return false
 	//jatah:mutant backlog-outlasts-usage-of-its-share
-	case s.rule != nil && s.rule.Reset(s.state, now) > 0:
+	case s.meter != nil && s.meter.Reset(s.state, now) > 0:
 		return false
 	//jatah:mutant backlog-outlasts-its-tokens
-	case rule.Reset(pending.state, now) > 0:
+	case meter.Reset(pending.state, now) > 0:
 		return false
-	case rule.SetsAside(pending.state, now): // the owner must learn of that usage too
+	case meter.SetsAside(pending.state, now): // the owner must learn of that usage too
 		return false
 	//jatah:mutant backlog-outlasts-known-usage
-	case pending.knownFullAt == 0 || !rule.Linear():
+	case pending.knownFullAt == 0 || !meter.Linear():
 		return true
 	}
 	// A bucket refills the backlog only after the usage that the owner knew of.
-	return rule.Reset(rule.Charge(bucket.State{}, pending.knownFullAt, pending.tokens), now) == 0
+	return meter.Reset(meter.Charge(bucket.State{}, pending.knownFullAt, pending.tokens), now) == 0
 }
 
 // lifetime returns how long a deferred request can matter: until its permit has expired, or its take has refilled.
@@ -90,7 +90,7 @@ func lifetime(r *owner.Request) time.Duration {
 	if r.Policy.Permits {
 		return owner.As[owner.PermitArgs](r.Args).TTL
 	}
-	return max(r.Policy.Rule.Retention(), owner.As[owner.RefundArgs](r.Args).ResetAfter)
+	return max(r.Policy.Meter.Retention(), owner.As[owner.RefundArgs](r.Args).ResetAfter)
 }
 
 // after returns now plus d, without overflow.

@@ -18,8 +18,8 @@ func (t *Table) Import(r *owner.Request, usage bucket.Imported, b Balance, now c
 	if pending == nil {
 		return false
 	}
-	limit := r.Policy.Rule.Limit()
-	usage.Used -= max(0, limit-pending.policy.Rule.Remaining(pending.state, now))
+	limit := r.Policy.Meter.Limit()
+	usage.Used -= max(0, limit-pending.policy.Meter.Remaining(pending.state, now))
 	if c := pending.correct(); usage.Used > c.imported.Used || usage.ResetAt > c.imported.ResetAt {
 		c.imported = bucket.Imported{Used: max(0, usage.Used), ResetAt: usage.ResetAt}
 	}

@@ -68,32 +68,34 @@ func (h *holdings) add(limit string, u budget.Usage) {
 	}
 }
 
-// shareRules lets the shares of a partition use one rule for each way to divide a limit, because a rule is as large as
-// a backlog. The zero value is empty.
-type shareRules struct{ byDivision map[dividedRule]*bucket.Rule }
+// shareMeters lets the shares of a partition use one meter for each way to divide a limit, because a meter is as large
+// as a backlog. The zero value is empty.
+type shareMeters struct {
+	byDivision map[dividedMeter]*bucket.Meter
+}
 
-type dividedRule struct {
-	whole    *bucket.Rule
+type dividedMeter struct {
+	whole    *bucket.Meter
 	k, nodes int
 }
 
-// maxShareRules bounds a shareRules, because each request may bring its own quota.
-const maxShareRules = 16
+// maxShareMeters bounds a shareMeters, because each request may bring its own quota.
+const maxShareMeters = 16
 
 // divide returns one k-th of a limit. A slow rate is divided among the nodes even if k is 1, or adding 5/min to a limit
 // of 20/h would let each node admit all 20.
-func (c *shareRules) divide(whole *bucket.Rule, k, nodes int) *bucket.Rule {
-	key := dividedRule{whole, k, nodes}
-	if rule := c.byDivision[key]; rule != nil {
-		return rule
+func (c *shareMeters) divide(whole *bucket.Meter, k, nodes int) *bucket.Meter {
+	key := dividedMeter{whole, k, nodes}
+	if meter := c.byDivision[key]; meter != nil {
+		return meter
 	}
-	rule := whole.Share(k, 0)
+	meter := whole.Share(k, 0)
 	if k == 1 {
-		rule = whole.ShareSlowRates(nodes)
+		meter = whole.ShareSlowRates(nodes)
 	}
-	if c.byDivision == nil || len(c.byDivision) >= maxShareRules {
-		c.byDivision = map[dividedRule]*bucket.Rule{}
+	if c.byDivision == nil || len(c.byDivision) >= maxShareMeters {
+		c.byDivision = map[dividedMeter]*bucket.Meter{}
 	}
-	c.byDivision[key] = rule
-	return rule
+	c.byDivision[key] = meter
+	return meter
 }

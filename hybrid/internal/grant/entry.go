@@ -220,10 +220,10 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, reply *owner.Reply
 
 // window returns the end of the window in which the owner decided, on the owner's clock, and the time that was left of
 // it. The owner decided after the request was sent, so the window lasts at least until sent+left on this node's clock,
-// however far the clocks are apart. For a rule without windows, end is 0.
+// however far the clocks are apart. For a meter without windows, end is 0.
 func window(policy *owner.Policy, reply *owner.Reply, sent clock.Instant) (end clock.Instant, left time.Duration) {
 	at := cmp.Or(reply.Clock, sent)
-	if end = policy.Rule.WindowEnd(at); end == math.MaxInt64 {
+	if end = policy.Meter.WindowEnd(at); end == math.MaxInt64 {
 		return 0, maxWait
 	}
 	return end, min(end.Sub(at), maxWait)
@@ -231,8 +231,8 @@ func window(policy *owner.Policy, reply *owner.Reply, sent clock.Instant) (end c
 
 // refillStep returns the nanoseconds in which one token refills, or 0 if the tokens do not refill evenly.
 func refillStep(policy *owner.Policy) float64 {
-	if rule := policy.Rule; rule.Linear() && rule.PerSecond() > 0 {
-		return float64(time.Second) / rule.PerSecond()
+	if meter := policy.Meter; meter.Linear() && meter.PerSecond() > 0 {
+		return float64(time.Second) / meter.PerSecond()
 	}
 	return 0
 }

@@ -26,7 +26,7 @@ type hotKey struct {
 }
 
 func newHotKey(t *testing.T) *hotKey {
-	rule, err := bucket.Parse("10/s")
+	meter, err := bucket.Parse("10/s")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func newHotKey(t *testing.T) *hotKey {
 	k.Entry = k.cache.Add(&Table{Count: func(_ *owner.Policy, _ string, allowed, tokens, denied, _ int64) {
 		k.allowed, k.tokens, k.denied = k.allowed+allowed, k.tokens+tokens, k.denied+denied
 	}}, "k", start)
-	k.Missed(new(owner.NewPolicy("api", quota.Quota{}, rule)), 1, start)
+	k.Missed(new(owner.NewPolicy("api", quota.Quota{}, meter)), 1, start)
 	return k
 }
 
@@ -125,12 +125,12 @@ func TestTheBackoffInAFloodFitsTheRule(t *testing.T) {
 		{"sliding_window", time.Second, time.Second / 32},
 		{"sliding_window", time.Minute, tick},
 	} {
-		rule, err := bucket.Compile(bucket.Spec{Algorithm: c.algorithm, Rates: []bucket.Rate{bucket.Per(60, c.per)}})
+		meter, err := bucket.Compile(bucket.Spec{Algorithm: c.algorithm, Rates: []bucket.Rate{bucket.Per(60, c.per)}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		k, denied := newHotKey(t), &owner.Reply{Status: owner.Denied, RetryAfter: time.Millisecond}
-		k.Missed(new(owner.NewPolicy("api", quota.Quota{}, rule)), 1, start)
+		k.Missed(new(owner.NewPolicy("api", quota.Quota{}, meter)), 1, start)
 		first := k.CacheDenial(k.Policy(), 1, 0, denied, OneTick, start, start)
 		second := k.CacheDenial(k.Policy(), 1, 0, denied, OneTick, start, start)
 		if first != denied.RetryAfter || second != c.want {

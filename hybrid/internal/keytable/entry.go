@@ -9,7 +9,7 @@ import (
 )
 
 // An entry is a record in the arena: a header, the key, the data, and slack into which the data can grow.
-// With the flag ownRule, the bytes of the key are followed by a rule and its length. keyLen includes both.
+// With the flag ownMeter, the bytes of the key are followed by a meter and its length. keyLen includes both.
 // The slice may go on beyond the end of the entry.
 type entry []byte
 
@@ -30,7 +30,7 @@ const (
 	deleted = 1 << iota
 	unsent
 	skipped // the last change is not to be sent: see Table.SkipChanges
-	ownRule
+	ownMeter
 	flagBits = iota
 )
 
@@ -43,17 +43,17 @@ const maxSlack = math.MaxUint16 / 2
 var le = binary.LittleEndian
 
 // entrySize returns the size of a new entry. The slack grows with the data, so that a growing log seldom moves.
-func entrySize(r *Record, rule string) int {
+func entrySize(r *Record, meter string) int {
 	slack := min(max(1, len(r.Data)/8), maxSlack)
-	return (headerSize + len(r.Key) + ruleSize(rule) + len(r.Data) + slack + align - 1) / align * align
+	return (headerSize + len(r.Key) + meterSize(meter) + len(r.Data) + slack + align - 1) / align * align
 }
 
-// ruleSize returns the bytes that a rule takes in an entry.
-func ruleSize(rule string) int {
-	if rule == "" {
+// meterSize returns the bytes that a meter takes in an entry.
+func meterSize(meter string) int {
+	if meter == "" {
 		return 0
 	}
-	return len(rule) + 2
+	return len(meter) + 2
 }
 
 // header returns an array, so that one bounds check covers all fields.
@@ -69,14 +69,14 @@ func (e entry) size() int              { return headerSize + e.keyLen() + e.capa
 
 func (e entry) key() string {
 	n := e.keyLen()
-	if e.is(ownRule) {
-		n -= ruleSize(e.rule())
+	if e.is(ownMeter) {
+		n -= meterSize(e.meter())
 	}
 	return unsafe.String(&e[headerSize], n)
 }
 
-// rule returns the rule of an entry with the flag ownRule. Its bytes never change, so the caller may keep it.
-func (e entry) rule() string {
+// meter returns the meter of an entry with the flag ownMeter. Its bytes never change, so the caller may keep it.
+func (e entry) meter() string {
 	end := headerSize + e.keyLen() - 2
 	n := int(le.Uint16(e[end:]))
 	return unsafe.String(&e[end-n], n)
@@ -102,16 +102,16 @@ func (e entry) mark(flag byte, on bool) {
 	}
 }
 
-// init writes the key of a new entry and its own rule, if any. The rest of the slice becomes its data capacity.
-func (e entry) init(key, rule string) {
-	n := len(key) + ruleSize(rule)
+// init writes the key of a new entry and its own meter, if any. The rest of the slice becomes its data capacity.
+func (e entry) init(key, meter string) {
+	n := len(key) + meterSize(meter)
 	le.PutUint16(e.header()[atKeyLen:], uint16(n))
 	le.PutUint32(e.header()[atDataLen:], uint32(len(e)-headerSize-n))
 	copy(e[headerSize:], key)
-	if rule != "" {
-		e.mark(ownRule, true)
-		copy(e[headerSize+len(key):], rule)
-		le.PutUint16(e[headerSize+n-2:], uint16(len(rule)))
+	if meter != "" {
+		e.mark(ownMeter, true)
+		copy(e[headerSize+len(key):], meter)
+		le.PutUint16(e[headerSize+n-2:], uint16(len(meter)))
 	}
 }
 

@@ -18,7 +18,7 @@ const keyLen = len("user:00000000")
 
 // user returns a record that expires at i.
 func user(i int) *Record {
-	return &Record{Table: "api", Key: fmt.Sprintf("user:%08d", i), Rule: "5/h", Expires: clock.Instant(i),
+	return &Record{Table: "api", Key: fmt.Sprintf("user:%08d", i), Meter: "5/h", Expires: clock.Instant(i),
 		Data: make([]byte, 10)}
 }
 
@@ -123,15 +123,15 @@ func TestAChangeAllocatesNothing(t *testing.T) {
 }
 
 func TestARuleForEachKeyCostsOnlyItsBytes(t *testing.T) {
-	const ruleLen = 40
+	const meterLen = 40
 	table := New(nil, budget.Records)
 	for i := range 20_000 {
 		r := user(i)
-		r.Rule = fmt.Sprintf("%0*d", ruleLen, i)
+		r.Meter = fmt.Sprintf("%0*d", meterLen, i)
 		table.Put(r, false)
 	}
 	expect.InRange(t, "steps to find a rule", len(table.kinds.all), 0, 20)
-	expect.InRange(t, "bytes of a record", table.Bytes()/20_000, 0, int64(2*(keyLen+ruleLen+10)))
+	expect.InRange(t, "bytes of a record", table.Bytes()/20_000, 0, int64(2*(keyLen+meterLen+10)))
 }
 
 // definition is the name of a limit that a request has brought along.
@@ -143,7 +143,7 @@ func TestALimitForEachKeyIsCounted(t *testing.T) {
 	table := New(b, budget.Records)
 	for i := range 20_000 {
 		r := user(i)
-		r.Table, r.Rule = definition(i), definition(i)
+		r.Table, r.Meter = definition(i), definition(i)
 		table.Put(r, false)
 	}
 	if grown := liveheap.Bytes() - before; table.Bytes() < grown*8/10 {
@@ -167,11 +167,11 @@ func TestRemovedLimitsUseLittleMemory(t *testing.T) {
 
 func TestTheLongestKeyKeepsItsRuleAmongManyRules(t *testing.T) {
 	table, r := New(nil, budget.Records), user(0)
-	for i := range 2 * maxRules {
-		r.Key, r.Rule = fmt.Sprintf("%0*d", MaxKey, i), fmt.Sprint("rule ", i)
+	for i := range 2 * maxMeters {
+		r.Key, r.Meter = fmt.Sprintf("%0*d", MaxKey, i), fmt.Sprint("rule ", i)
 		table.Put(r, false)
-		if got := new(Record); !table.Get(r.Table, r.Key, got) || got.Rule != r.Rule {
-			t.Fatalf("%s is lost", r.Rule)
+		if got := new(Record); !table.Get(r.Table, r.Key, got) || got.Meter != r.Meter {
+			t.Fatalf("%s is lost", r.Meter)
 		}
 	}
 }

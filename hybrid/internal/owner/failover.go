@@ -40,8 +40,8 @@ func (o *Owner) EscrowActing(now clock.Instant, r *Request, acting bucket.State,
 	} else {
 		k.policy = r.Policy
 	}
-	used := func(rule *bucket.Rule, s bucket.State) int64 { return rule.Limit() - rule.Remaining(s, now) }
-	tokens := max(0, used(r.Policy.Rule, acting)-used(k.policy.Rule, k.state))
+	used := func(meter *bucket.Meter, s bucket.State) int64 { return meter.Limit() - meter.Remaining(s, now) }
+	tokens := max(0, used(r.Policy.Meter, acting)-used(k.policy.Meter, k.state))
 	outstanding := k.outstanding()
 	k.grants = slices.DeleteFunc(k.grants, grant.isActing)
 	// If this node has become the owner, the acting owner's bucket counts all grants as spent, so subtract the other
@@ -51,7 +51,7 @@ func (o *Owner) EscrowActing(now clock.Instant, r *Request, acting bucket.State,
 	}
 	//jatah:mutant acting-owner-escrows-what-it-admits
 	k.grants = append(k.grants, grant{holder: actingGrant, granted: tokens, ends: ends, state: recalled, recalledAt: now})
-	k.record.Table, k.record.Key, k.record.Rule = r.Policy.Limit, r.Key, k.policy.Text
+	k.record.Table, k.record.Key, k.record.Meter = r.Policy.Limit, r.Key, k.policy.Text
 	k.record.Updated, k.record.Expires = k.now, max(k.record.Expires, ends)
 	k.record.Data = k.encode(nil)
 	if stored := p.Put(&k.record, false); stored && p.IsOpen() {
@@ -106,5 +106,5 @@ func (o *Owner) lost(p *replica.Partition, now clock.Instant, r *Request) bool {
 	if r.Policy.Permits { // holders register their permits with the new owner, provided that they can reach it
 		return ago < 2*o.cfg.GrantTTL || o.cfg.Node.HasNonMembers()
 	}
-	return ago < r.Policy.Rule.Retention() // lost usage may count for that long
+	return ago < r.Policy.Meter.Retention() // lost usage may count for that long
 }

@@ -33,6 +33,6 @@ func (o *Owner) RecordOfReplay(now clock.Instant, r *Request, writer uint32) rep
 	k.policy, k.fullAt, k.spent = r.Policy, args.Since, r.Tokens
 	k.state.Updated, k.state.Data = args.State.Updated, append(k.state.Data, args.State.Data...)
 	k.noteChange(writer, 1)
-	return replica.Record{Table: r.Policy.Limit, Key: r.Key, Rule: r.Policy.Text, Updated: now,
-		Expires: k.after(r.Policy.Rule.Reset(k.state, now)), Data: k.encode(nil)}
+	return replica.Record{Table: r.Policy.Limit, Key: r.Key, Meter: r.Policy.Text, Updated: now,
+		Expires: k.after(r.Policy.Meter.Reset(k.state, now)), Data: k.encode(nil)}
 }

@@ -65,7 +65,7 @@ func (p *Partition) NoteEarlyChange(table, key string) {
 		c.records = map[recordName]earlyChange{}
 	}
 	name := recordName{r.Table, strings.Clone(key)}
-	size := len(r.Table) + len(r.Rule) + len(key) + len(r.Data)
+	size := len(r.Table) + len(r.Meter) + len(key) + len(r.Data)
 	c.last++
 	c.bytes += size - c.records[name].bytes
 	c.records[name] = earlyChange{number: c.last, bytes: size}

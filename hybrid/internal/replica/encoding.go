@@ -15,7 +15,7 @@ const Kind = 'R'
 
 // A message is a header and a sequence of items. Each item is a group of fields that begins with a tag.
 //
-// Every tag from tagRecord up is a record. Such a tag stands for a pair of Record.Table and Record.Rule, so that a
+// Every tag from tagRecord up is a record. Such a tag stands for a pair of Record.Table and Record.Meter, so that a
 // message spells out each pair only once, in the first record that uses it.
 const (
 	tagPartition = iota // the number of the partition that the next items belong to
@@ -26,7 +26,7 @@ const (
 // maxAge bounds ages and lifetimes, so that sums of times cannot overflow.
 const maxAge = math.MaxInt64 / 2
 
-type names struct{ table, rule string }
+type names struct{ table, meter string }
 
 // encoder writes records with ages instead of times, because clocks differ.
 type encoder struct {
@@ -129,16 +129,16 @@ func (e *encoder) fits(start int) bool {
 func (e *encoder) record(r *Record) bool {
 	start, first := e.Len(), !e.begun
 	e.begun = true
-	tag, known := e.tags[names{r.Table, r.Rule}]
+	tag, known := e.tags[names{r.Table, r.Meter}]
 	if !known {
 		tag = tagRecord + uint64(len(e.tags))
-		e.tags[names{r.Table, r.Rule}] = tag
+		e.tags[names{r.Table, r.Meter}] = tag
 	}
 	item := e.Begin()
 	e.Uint(tag)
 	if !known {
 		e.String(r.Table)
-		e.String(r.Rule)
+		e.String(r.Meter)
 	}
 	e.String(r.Key)
 	e.Duration(e.now.Sub(r.Updated))
@@ -175,7 +175,7 @@ func (d *decoder) record(tag uint64, r *Record) bool {
 		return false
 	}
 	r.Table = d.names[i].table
-	r.Rule = d.names[i].rule
+	r.Meter = d.names[i].meter
 	r.Key = d.View()
 	r.Updated = max(1, d.at.Add(-max(0, d.Duration())))
 	r.Expires = r.Updated.Add(min(max(0, d.Duration()), maxAge))

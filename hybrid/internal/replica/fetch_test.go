@@ -148,7 +148,7 @@ func TestAHandoffDoesNotEchoTheOwnersChanges(t *testing.T) {
 	a := c.stores["a"]
 	p := &a.parts[0]
 	p.Collect(func(*Record) bool { return true })
-	a.put(p, c.now, &Record{Table: "sets", Key: "hot", Rule: "letters", Updated: hour, Expires: 2 * hour,
+	a.put(p, c.now, &Record{Table: "sets", Key: "hot", Meter: "letters", Updated: hour, Expires: 2 * hour,
 		Data: []byte("y")}, new(Record))
 	if stored := p.Get("sets", "hot", new(Record)); !stored || p.Unsent() {
 		t.Errorf("the record is stored: %v; it is to be sent back: %v", stored, p.Unsent())

@@ -13,7 +13,7 @@ var keptHistory = history{{cluster: 1, from: 2, to: position{3, 4}, since: hour 
 
 // keptRecord is a record as trio.put writes it.
 func keptRecord(key string) *Record {
-	return &Record{Table: "sets", Key: key, Rule: "letters", Updated: hour, Expires: 2 * hour, Data: []byte("x")}
+	return &Record{Table: "sets", Key: key, Meter: "letters", Updated: hour, Expires: 2 * hour, Data: []byte("x")}
 }
 
 func TestGoldenOfChanges(t *testing.T) {

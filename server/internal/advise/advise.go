@@ -80,7 +80,7 @@ func run(sources []accesslog.Source, o Options, maxLive int) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := a.replay(append([]*bucket.Rule{proposed}, o.Limits...)); err != nil {
+	if err := a.replay(append([]*bucket.Meter{proposed}, o.Limits...)); err != nil {
 		return nil, err
 	}
 	a.Warnings = a.warnings(in)
@@ -163,7 +163,7 @@ func limitName(prefix string) string {
 }
 
 // propose names the outliers, and finds the burst that the other users need at the normal rate.
-func (a *analysis) propose() (*bucket.Rule, error) {
+func (a *analysis) propose() (*bucket.Meter, error) {
 	perMinute := roundUp(a.normalRate)
 	bursts := distribution{}
 	outliers := make(map[Kind][]Outlier)

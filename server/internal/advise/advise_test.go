@@ -38,7 +38,7 @@ func adviceFor(t *testing.T, log []byte, o Options) *Report {
 	return r
 }
 
-func rulesOf(t *testing.T, texts ...string) (rules []*bucket.Rule) {
+func rulesOf(t *testing.T, texts ...string) (rules []*bucket.Meter) {
 	t.Helper()
 	for _, text := range texts {
 		rule, err := bucket.Parse(text)

@@ -16,7 +16,7 @@ const (
 // trial is a Trial while it is counted.
 type trial struct {
 	Trial
-	rule   *bucket.Rule
+	rule   *bucket.Meter
 	top    []deniedUser
 	shared []deniedUser // the most denied of those with many accounts
 
@@ -45,7 +45,7 @@ type replayedBucket struct {
 }
 
 // replay decides every request under every rule.
-func (a *analysis) replay(rules []*bucket.Rule) error {
+func (a *analysis) replay(rules []*bucket.Meter) error {
 	slots := divide(a.From.UnixNano(), a.To.UnixNano())
 	for _, rule := range rules {
 		t := &trial{rule: rule}
@@ -114,7 +114,7 @@ func (a *analysis) countDenials(key string, p *replayedUser) {
 }
 
 // bucketLevels replays one user again, and returns the lowest level of the bucket in each span of time.
-func (a *analysis) bucketLevels(rule *bucket.Rule, u deniedUser) ([]Point, error) {
+func (a *analysis) bucketLevels(rule *bucket.Meter, u deniedUser) ([]Point, error) {
 	spans := divide(u.first, u.last)
 	var points []Point
 	var state bucket.State

@@ -15,10 +15,10 @@ const (
 
 // Options selects how requests are grouped into users, and which limits to try.
 type Options struct {
-	Key    string         // ByAddress (also ""), ByAccount, or the name of a field of the log
-	Path   string         // only requests whose path begins with this count
-	Limits []*bucket.Rule // rate limits to try beside the proposal
-	Format string         // see accesslog.Options
+	Key    string          // ByAddress (also ""), ByAccount, or the name of a field of the log
+	Path   string          // only requests whose path begins with this count
+	Limits []*bucket.Meter // rate limits to try beside the proposal
+	Format string          // see accesslog.Options
 
 	// These identify clients, like the fields of the same names in jatah.Config.
 	TrustedProxies []string

@@ -116,8 +116,8 @@ func (f *adviseFlags) run(cmd *cobra.Command, logs []string) error {
 // limitName matches the start of api=100/min. The flag of jatah serve has such a name, so a pasted limit may have one.
 var limitName = regexp.MustCompile(`^[^=,/]+=(?P<rate>\d+/)`)
 
-func parseRules(definitions []string) ([]*bucket.Rule, error) {
-	var rules []*bucket.Rule
+func parseRules(definitions []string) ([]*bucket.Meter, error) {
+	var rules []*bucket.Meter
 	for _, text := range definitions {
 		rule, err := bucket.Parse(limitName.ReplaceAllString(text, "$rate"))
 		if err != nil {
@@ -131,7 +131,7 @@ func parseRules(definitions []string) ([]*bucket.Rule, error) {
 	return rules, nil
 }
 
-func (f *adviseFlags) adviseFromLogs(cmd *cobra.Command, names []string, stdin io.Reader, rules []*bucket.Rule) error {
+func (f *adviseFlags) adviseFromLogs(cmd *cobra.Command, names []string, stdin io.Reader, rules []*bucket.Meter) error {
 	options := f.options
 	switch trust, err := clientip.ParseTrust(options.TrustedProxies); {
 	case err != nil:

@@ -13,7 +13,7 @@ import (
 )
 
 // printBursts prints the arithmetic of bursts. Zero arrivals stand for requests that all come at once.
-func printBursts(w io.Writer, rules []*bucket.Rule, arrivals bucket.Rate, asJSON bool) error {
+func printBursts(w io.Writer, rules []*bucket.Meter, arrivals bucket.Rate, asJSON bool) error {
 	var bursts []burst
 	for _, rule := range rules {
 		queues := rule.Spec().Queue > 0 || rule.Spec().MaxWait > 0
@@ -41,14 +41,14 @@ func printBursts(w io.Writer, rules []*bucket.Rule, arrivals bucket.Rate, asJSON
 
 // burst is what an unused key does with requests that come evenly.
 type burst struct {
-	rule           *bucket.Rule
+	rule           *bucket.Meter
 	rate, arrivals bucket.Rate
 
 	lasts, recovery time.Duration // bucket.Never above 292 years
 	serves          int64         // math.MaxInt64 if the burst has no end
 }
 
-func newBurst(rule *bucket.Rule, arrivals bucket.Rate) burst {
+func newBurst(rule *bucket.Meter, arrivals bucket.Rate) burst {
 	b := burst{rule: rule, rate: rule.Spec().Rates[0], arrivals: arrivals, serves: rule.Limit()}
 	b.recovery = bucket.Recovery(rule.Limit(), b.rate)
 	if arrivals != (bucket.Rate{}) {
@@ -58,9 +58,9 @@ func newBurst(rule *bucket.Rule, arrivals bucket.Rate) burst {
 	return b
 }
 
-func isAverage(rule *bucket.Rule) bool { return rule.Spec().Algorithm == spec.BurstAverage }
+func isAverage(rule *bucket.Meter) bool { return rule.Spec().Algorithm == spec.BurstAverage }
 
-func newAverageBurst(rule *bucket.Rule, arrivals bucket.Rate) burst {
+func newAverageBurst(rule *bucket.Meter, arrivals bucket.Rate) burst {
 	b := burst{rule: rule, arrivals: arrivals, recovery: rule.Spec().BurstTime}
 	b.lasts, b.serves = bucket.AverageBurst(rule.Spec(), arrivals)
 	return b

@@ -96,7 +96,7 @@ func (s scenario) figures(wait time.Duration) figures {
 }
 
 // replay lets a rule decide the requests of one key.
-func replay(rule *bucket.Rule, arrivals []batch, length, window time.Duration) *trace {
+func replay(rule *bucket.Meter, arrivals []batch, length, window time.Duration) *trace {
 	t := &trace{Algorithm: rule.Spec().Algorithm, Limit: rule.String()}
 	var state bucket.State
 	var passed []batch

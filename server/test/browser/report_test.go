@@ -28,7 +28,7 @@ func openReport(t *testing.T, log, key, limit string, width int64, scheme string
 		t.Fatal(err)
 	}
 	report, err := advise.Run([]accesslog.Source{{Name: "access.log", Reader: strings.NewReader(log)}},
-		advise.Options{Key: key, Limits: []*bucket.Rule{rule}})
+		advise.Options{Key: key, Limits: []*bucket.Meter{rule}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -133,7 +133,7 @@ func (o *outcome) add(s *simulation, p *period, u *user) {
 func (s *simulation) exactTokens(p *period, u *user) []float64 {
 	tokens := make([]float64, len(p.releases))
 	for i, release := range p.releases {
-		states := map[*bucket.Rule]bucket.State{}
+		states := map[*bucket.Meter]bucket.State{}
 		for _, q := range release.quotas(u) {
 			states[q.rule()] = bucket.State{}
 		}

@@ -46,8 +46,8 @@ func (cc *Cluster) overAdmission(key string, counts func(jatah.Source) bool) flo
 }
 
 // history returns the history of a key. No fault may lose tokens of a slow quota. Called with cc.mu held.
-func (cc *Cluster) history(l jatah.Limit, rule *bucket.Rule, calls []*checker.Call) *checker.History {
-	h := &checker.History{Epoch: clock.At(cc.Begin), Bucket: checker.Bucket{Rules: []*bucket.Rule{rule}}, Calls: calls}
+func (cc *Cluster) history(l jatah.Limit, rule *bucket.Meter, calls []*checker.Call) *checker.History {
+	h := &checker.History{Epoch: clock.At(cc.Begin), Bucket: checker.Bucket{Rules: []*bucket.Meter{rule}}, Calls: calls}
 	for _, span := range cc.faults {
 		f := checker.Fault{Span: span, Exact: l.Fallback == jatah.FallbackWait}
 		if rule.Retention() <= bucket.SlowRefill {
@@ -175,7 +175,7 @@ func (cc *Cluster) CheckCalm(what string) {
 }
 
 // ruleOf returns the exact rule of a limit with one rate. Package bucket tests its arithmetic.
-func ruleOf(t *testing.T, l jatah.Limit) *bucket.Rule {
+func ruleOf(t *testing.T, l jatah.Limit) *bucket.Meter {
 	t.Helper()
 	rule, err := bucket.Compile(bucket.Spec{Algorithm: string(l.Algorithm), Rates: []jatah.Rate{l.Rate}, Burst: l.Burst,
 		Queue: l.Queue})

@@ -34,7 +34,7 @@ type Cluster struct {
 	Seed  uint64
 	Begin time.Time
 	Limit jatah.Limit
-	rule  *bucket.Rule // of the limit
+	rule  *bucket.Meter // of the limit
 	Keys  []string
 	Hosts []*Host
 	Tune  func(*testnode.Config) // nil: nothing to change

@@ -22,7 +22,7 @@ type Users struct {
 // Limit is a limit with the keys of its users.
 type Limit struct {
 	def  jatah.Limit
-	rule *bucket.Rule
+	rule *bucket.Meter
 	keys meters
 }
 

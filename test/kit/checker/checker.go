@@ -30,7 +30,7 @@ type Checker struct {
 type Key struct {
 	checker   *Checker
 	name      string
-	rule      *bucket.Rule
+	rule      *bucket.Meter
 	exact     bucket.State // charged with what the cluster admitted
 	alone     bucket.State // decides by itself, as one node would
 	burst     float64      // at the start
@@ -41,7 +41,7 @@ type Key struct {
 }
 
 // Key adds an unused key. The name appears in Examples.
-func (c *Checker) Key(name string, rule *bucket.Rule) *Key {
+func (c *Checker) Key(name string, rule *bucket.Meter) *Key {
 	k := &Key{checker: c, name: name, rule: rule, burst: float64(max(1, rule.Limit()))}
 	c.keys = append(c.keys, k)
 	return k

@@ -9,7 +9,7 @@ import (
 )
 
 func TestVerdicts(t *testing.T) {
-	rule := func(count int64, per time.Duration) *bucket.Rule {
+	rule := func(count int64, per time.Duration) *bucket.Meter {
 		a, err := bucket.Compile(bucket.Spec{Rates: []bucket.Rate{bucket.Per(count, per)}})
 		if err != nil {
 			t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 type History struct {
 	Epoch  clock.Instant
 	Bucket              // the most that the key may get
-	Least  *bucket.Rule // the least that the key is entitled to; nil if its denials are not to be judged
+	Least  *bucket.Meter // the least that the key is entitled to; nil if its denials are not to be judged
 	Escrow int64        // the tokens that other nodes can have spent without the owner's knowledge
 	Faults []Fault
 	Calls  []*Call
@@ -26,7 +26,7 @@ type History struct {
 
 // A Bucket bounds what a key gets.
 type Bucket struct {
-	Rules  []*bucket.Rule // one for each rate
+	Rules  []*bucket.Meter // one for each rate
 	Excess int64          // the tokens that may be admitted beyond the burst, as in mode hybrid
 }
 

@@ -27,7 +27,7 @@ type entry struct {
 // ledger replays the entries of a key in the way that is best for the key, or worst.
 type ledger struct {
 	epoch      clock.Instant
-	rule       *bucket.Rule
+	rule       *bucket.Meter
 	optimistic bool
 	total      int64         // the tokens of all entries, which no debt can exceed
 	reach      time.Duration // the longest span of a late entry
@@ -36,7 +36,7 @@ type ledger struct {
 }
 
 // newLedger takes ownership of entries.
-func newLedger(epoch clock.Instant, rule *bucket.Rule, optimistic bool, entries []entry) *ledger {
+func newLedger(epoch clock.Instant, rule *bucket.Meter, optimistic bool, entries []entry) *ledger {
 	l := &ledger{epoch: epoch, rule: rule, optimistic: optimistic, open: entries}
 	slices.SortStableFunc(l.open, func(a, b entry) int { return cmp.Compare(l.timeOf(a), l.timeOf(b)) })
 	for _, e := range entries {
@@ -98,7 +98,7 @@ func (l *ledger) apply(s bucket.State, e entry) bucket.State {
 }
 
 // bestCase returns the optimistic ledger of one rate of the whole key.
-func (h *History) bestCase(rule *bucket.Rule) *ledger {
+func (h *History) bestCase(rule *bucket.Meter) *ledger {
 	entries := make([]entry, 0, len(h.Calls)+len(h.Faults))
 	for _, c := range h.Calls {
 		returned := entry{Span: Span{c.From, c.settled()}, tokens: -c.Tokens}
@@ -138,7 +138,7 @@ func (h *History) bestCase(rule *bucket.Rule) *ledger {
 // counted them in a record that no other node has. That record refills beside the one of the next owner until the two
 // are merged, and the takes are then refunded in full. So up to their tokens, the refill of that time counts twice.
 // That record is full after one burst.
-func (h *History) refilledApart(f Fault, rule *bucket.Rule) entry {
+func (h *History) refilledApart(f Fault, rule *bucket.Meter) entry {
 	span, tokens := Span{f.To, f.To}, int64(0)
 	for _, c := range h.Calls {
 		if c.MayReturn && c.Outcome == Unknown && f.Meets(c.Span) {
@@ -162,7 +162,7 @@ func (h *History) answeredBy(sent time.Duration) time.Duration {
 }
 
 // bestCaseOf returns the optimistic ledger of one rate of a decider. It may get back what others have admitted.
-func (h *History) bestCaseOf(d *Decider, rule *bucket.Rule) *ledger {
+func (h *History) bestCaseOf(d *Decider, rule *bucket.Meter) *ledger {
 	var entries []entry
 	for _, c := range h.Calls {
 		switch {

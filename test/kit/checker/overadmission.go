@@ -13,7 +13,7 @@ type Admission struct{ Sent, Done, Cost int64 }
 
 // OverAdmission returns the largest debt, in tokens, that the admissions must have caused in a reference bucket. At the
 // time of each response, it charges every completed request as of the time it was sent.
-func OverAdmission(rule *bucket.Rule, admissions []Admission) (worst float64) {
+func OverAdmission(rule *bucket.Meter, admissions []Admission) (worst float64) {
 	open := slices.SortedFunc(slices.Values(admissions), func(a, b Admission) int {
 		return cmp.Compare(a.Sent, b.Sent)
 	})
@@ -45,7 +45,7 @@ type tally struct {
 	forgiven float64 // a rule bounds debts, but the tokens beyond that bound are over-admission too
 }
 
-func (t *tally) add(rule *bucket.Rule, a Admission) {
+func (t *tally) add(rule *bucket.Meter, a Admission) {
 	want := rule.Tokens(t.State, clock.Instant(a.Sent)) - float64(a.Cost)
 	t.State = rule.Charge(t.State, clock.Instant(a.Sent), a.Cost)
 	if want < 0 {

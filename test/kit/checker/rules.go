@@ -127,7 +127,7 @@ func (j *judge) checkOwnBuckets() {
 }
 
 // checkMostTokens checks that no answer shows more tokens than the key can have had. The calls are sorted by asOf.
-func (j *judge) checkMostTokens(rule *bucket.Rule, calls []*Call) {
+func (j *judge) checkMostTokens(rule *bucket.Meter, calls []*Call) {
 	best := j.bestCase(rule)
 	for _, c := range calls {
 		passedCheck := c.admitted() && c.Tokens == 0
@@ -148,7 +148,7 @@ func (j *judge) checkMostTokens(rule *bucket.Rule, calls []*Call) {
 }
 
 // checkEstimates applies the rule PostedBalance to the admissions that have a Lag.
-func (j *judge) checkEstimates(rule *bucket.Rule) {
+func (j *judge) checkEstimates(rule *bucket.Meter) {
 	calls := j.where(func(c *Call) bool {
 		return c.Lag > 0 && c.admitted() && c.HasRemaining && !j.InFault(Span{c.From - c.Lag, c.To})
 	})

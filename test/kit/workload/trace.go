@@ -109,7 +109,7 @@ func (tr trace) sorted() trace {
 // that its client had when the slice began. A request takes from all the limits.
 func (tr trace) fold(t *testing.T, limits []jatah.Limit, copies int) (s Script) {
 	rng := random(2)
-	var rules []*bucket.Rule
+	var rules []*bucket.Meter
 	for _, l := range limits {
 		rules = append(rules, compile(t, l))
 	}

@@ -12,7 +12,7 @@ import (
 
 // verdict follows the decisions of one script. send and answer are safe for concurrent use.
 type verdict struct {
-	rules  map[string]*bucket.Rule // by limit
+	rules  map[string]*bucket.Meter // by limit
 	limits map[string]jatah.Limit
 
 	mu           sync.Mutex
@@ -23,12 +23,12 @@ type verdict struct {
 
 type key struct {
 	*checker.Key
-	rule     *bucket.Rule
+	rule     *bucket.Meter
 	admitted []checker.Admission
 }
 
 func newVerdict(t *testing.T, limits []jatah.Limit) *verdict {
-	v := &verdict{rules: make(map[string]*bucket.Rule), keys: make(map[[2]string]*key)}
+	v := &verdict{rules: make(map[string]*bucket.Meter), keys: make(map[[2]string]*key)}
 	v.limits = make(map[string]jatah.Limit)
 	for _, l := range limits {
 		v.limits[l.Name] = l
@@ -37,7 +37,7 @@ func newVerdict(t *testing.T, limits []jatah.Limit) *verdict {
 	return v
 }
 
-func compile(t *testing.T, l jatah.Limit) *bucket.Rule {
+func compile(t *testing.T, l jatah.Limit) *bucket.Meter {
 	rates := l.Rates
 	if rates == nil {
 		rates = []bucket.Rate{l.Rate}

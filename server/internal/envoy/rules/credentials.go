@@ -25,7 +25,7 @@ func (p *parser) readHashed(g group, key string) {
 }
 
 // Hashes reports whether the keys of one of the set's rules have a hashed part.
-func (s *Set) Hashes(r *Rule) bool {
+func (s *Set) Hashes(r *RateLimit) bool {
 	return slices.ContainsFunc(r.Entries, func(e Entry) bool { return s.domains[r.Domain].hashed[e.Key] })
 }
 

@@ -90,7 +90,7 @@ func (d *descriptor) exempts(child *descriptor) bool {
 
 // hiddenByShadowMode returns the enforcing rule that would get the entries of a child in shadow_mode, or nil. Match
 // does not fall through to that rule, because the files of envoyproxy/ratelimit must keep their meaning.
-func (d *descriptor) hiddenByShadowMode(child *descriptor) *Rule {
+func (d *descriptor) hiddenByShadowMode(child *descriptor) *RateLimit {
 	hasValue := child.id != child.key
 	if child.rule == nil || !child.rule.Shadow || !hasValue {
 		return nil
@@ -107,4 +107,4 @@ func (d *descriptor) hiddenByShadowMode(child *descriptor) *Rule {
 }
 
 // enforces reports whether r exists and can deny a call.
-func (r *Rule) enforces() bool { return r != nil && !r.Shadow && r.Kind != Unlimited }
+func (r *RateLimit) enforces() bool { return r != nil && !r.Shadow && r.Kind != Unlimited }

@@ -21,10 +21,10 @@ type domain struct {
 type descriptor struct {
 	place     Place
 	key       string
-	id        string   // "key" or "key_value", as in envoyproxy/ratelimit
-	literals  [][]byte // of a wildcard: the parts of id around each *
-	shared    bool     // share_threshold
-	rule      *Rule    // nil without a rate_limit
+	id        string     // "key" or "key_value", as in envoyproxy/ratelimit
+	literals  [][]byte   // of a wildcard: the parts of id around each *
+	shared    bool       // share_threshold
+	rule      *RateLimit // nil without a rate_limit
 	children  map[string]*descriptor
 	wildcards []*descriptor // the children whose id contains *, in the order of the files
 

@@ -119,8 +119,8 @@ type Match struct {
 // Rate returns the rate of a Window, for [jatah.Limiter.With].
 func (m *Match) Rate() jatah.Rate { return Rate{m.Count, m.Unit}.Jatah() }
 
-// Rule is a descriptor of a file that has a rate_limit.
-type Rule struct {
+// RateLimit is a descriptor of a file that has a rate_limit.
+type RateLimit struct {
 	Match           // without a Key
 	Place   Place   // of the rate_limit
 	Domain  string  // of the file
@@ -132,7 +132,7 @@ type Rule struct {
 // Set has the rules of some files. It never changes, and is safe for concurrent use. A nil Set has no rules.
 type Set struct {
 	domains  map[string]*domain
-	rules    []*Rule
+	rules    []*RateLimit
 	limits   []jatah.Limit
 	warnings []Problem
 }
@@ -146,11 +146,11 @@ func (s *Set) Limits() []jatah.Limit {
 }
 
 // Rules returns all rules, in the order of the files. Those of Kind Named need a limit that the node defines itself.
-func (s *Set) Rules() []Rule {
+func (s *Set) Rules() []RateLimit {
 	if s == nil {
 		return nil
 	}
-	rules := make([]Rule, len(s.rules))
+	rules := make([]RateLimit, len(s.rules))
 	for i, r := range s.rules {
 		rules[i] = *r
 	}

@@ -14,7 +14,7 @@ const Never = time.Duration(math.MaxInt64)
 // An Instant is a time in nanoseconds since the Unix epoch. Convert a time.Time t with Instant(t.UnixNano()).
 type Instant = clock.Instant
 
-// State is the usage of one key under one Rule. Empty Data means an unused key.
+// State is the usage of one key under one Meter. Empty Data means an unused key.
 type State struct {
 	Updated Instant // when Data was written
 	Data    []byte  // counts, ages and window numbers, but no timestamps
@@ -31,7 +31,7 @@ func (s State) clock(now Instant) Instant {
 // Taken describes the take that is being refunded. The zero value means that the take is unknown.
 type Taken struct {
 	Ago   time.Duration // how long ago the tokens were taken
-	Reset time.Duration // the value of Rule.Reset just after the take
+	Reset time.Duration // the value of Meter.Reset just after the take
 
 	AnyAge bool // a bucket refunds the take however old it is
 }
@@ -39,9 +39,9 @@ type Taken struct {
 // expired reports whether the tokens of the take no longer count, according to its Reset.
 func (t Taken) expired() bool { return t.Reset > 0 && t.Ago >= t.Reset }
 
-// algorithm implements the methods of Rule with the same names. Rule ensures that now is not before s.Updated, and that
-// wait is never called with more than the limit. Methods that return bytes return the Data as of now, and may overwrite
-// s.Data.
+// algorithm implements the methods of Meter with the same names. Meter ensures that now is not before s.Updated, and
+// that wait is never called with more than the limit. Methods that return bytes return the Data as of now, and may
+// overwrite s.Data.
 type algorithm interface {
 	level(s State, now Instant) level
 	wait(s State, now Instant, n int64) time.Duration
@@ -73,24 +73,25 @@ func (l level) less(other level) bool {
 // capacity returns the tokens of a new key.
 func capacity(a algorithm) int64 { return a.level(State{}, 0).whole }
 
-// Rule is a compiled Spec. It is immutable and safe for concurrent use. Create it with Compile or Parse.
+// Meter is a compiled Spec: it measures usage against the limit. It is immutable and safe for concurrent use. Create it
+// with Compile or Parse.
 //
 // Methods that return a State may overwrite s.Data and append to it, and do not allocate if it has enough capacity. A
 // now before s.Updated is treated as s.Updated, and waits are longer by the difference.
-type Rule struct {
+type Meter struct {
 	algorithm algorithm // all rates together
 	limit     int64
 	perSecond float64
 	rates     multiRate
-	whole     *Rule // before any Share
-	k         int64 // of a share
-	rank      int32 // of a share
+	whole     *Meter // before any Share
+	k         int64  // of a share
+	rank      int32  // of a share
 	denyAll   bool
 	spec      Spec
 }
 
 // finish derives the other fields from spec, rates, k and rank.
-func (r *Rule) finish() *Rule {
+func (r *Meter) finish() *Meter {
 	r.algorithm = r.rates[0]
 	if len(r.rates) > 1 {
 		r.algorithm = r.rates
@@ -104,20 +105,20 @@ func (r *Rule) finish() *Rule {
 }
 
 // Spec returns the definition. A share returns that of the whole limit.
-func (r *Rule) Spec() Spec {
+func (r *Meter) Spec() Spec {
 	s := r.spec
 	s.Rates = slices.Clone(s.Rates)
 	return s
 }
 
 // Limit returns the largest cost that can ever pass. For concurrency it is the number of permits.
-func (r *Rule) Limit() int64 { return r.limit }
+func (r *Meter) Limit() int64 { return r.limit }
 
 // DenyAll reports whether any rate is 0, in which case nothing passes, not even a cost of 0.
-func (r *Rule) DenyAll() bool { return r.denyAll }
+func (r *Meter) DenyAll() bool { return r.denyAll }
 
-// Coalesced returns how often a sliding_log was full and merged events. A rule and its shares count together.
-func (r *Rule) Coalesced() (n uint64) {
+// Coalesced returns how often a sliding_log was full and merged events. A meter and its shares count together.
+func (r *Meter) Coalesced() (n uint64) {
 	for _, a := range r.rates {
 		if l, ok := a.(*slidingLog); ok {
 			n += l.coalesced.Load()
@@ -127,9 +128,9 @@ func (r *Rule) Coalesced() (n uint64) {
 }
 
 // PerSecond returns the tokens that the slowest rate refills in a second. It is 0 for concurrency.
-func (r *Rule) PerSecond() float64 { return r.perSecond }
+func (r *Meter) PerSecond() float64 { return r.perSecond }
 
-func (r *Rule) slowest() float64 {
+func (r *Meter) slowest() float64 {
 	if r.denyAll || len(r.spec.Rates) == 0 {
 		return 0
 	}
@@ -140,37 +141,37 @@ func (r *Rule) slowest() float64 {
 	return slowest / float64(r.k)
 }
 
-// Linear reports whether the rule is a token bucket or a leaky bucket with one rate.
-func (r *Rule) Linear() bool {
+// Linear reports whether the meter is a token bucket or a leaky bucket with one rate.
+func (r *Meter) Linear() bool {
 	_, ok := r.algorithm.(*tokenBucket)
 	return ok && len(r.spec.Rates) == 1
 }
 
 // IsBucket reports whether each rate is a token bucket or a leaky bucket. Unlike a window, a bucket keeps a debt until
 // the refill has paid it.
-func (r *Rule) IsBucket() bool {
+func (r *Meter) IsBucket() bool {
 	_, ok := r.rates[0].(*tokenBucket)
 	return ok
 }
 
 // Retention returns the longest time for which usage within the limit affects the state.
-func (r *Rule) Retention() time.Duration { return r.algorithm.retention() }
+func (r *Meter) Retention() time.Duration { return r.algorithm.retention() }
 
-// Share returns the rule for one of k nodes that enforce the limit without coordination. Rates are divided by k.
+// Share returns the meter for one of k nodes that enforce the limit without coordination. Rates are divided by k.
 // Capacities are divided into whole tokens that sum to the original over ranks 0 to k-1, with the remainder going to
 // the lowest ranks.
-func (r *Rule) Share(k, rank int) *Rule {
+func (r *Meter) Share(k, rank int) *Meter {
 	if k <= 1 {
 		return r
 	}
 	n, i := int64(k), int64(min(max(rank, 0), k-1))
-	share := &Rule{spec: r.spec, whole: r.whole, rates: r.rates.divide(n, i), k: r.k * n, rank: r.rank + int32(r.k*i)}
+	share := &Meter{spec: r.spec, whole: r.whole, rates: r.rates.divide(n, i), k: r.k * n, rank: r.rank + int32(r.k*i)}
 	return share.finish()
 }
 
 // ShareSlowRates is like Share for rank 0, but divides only the rates that take over SlowRefill to refill.
 // String and PerSecond still describe r.
-func (r *Rule) ShareSlowRates(k int) *Rule {
+func (r *Meter) ShareSlowRates(k int) *Meter {
 	if k <= 1 || r.Retention() <= SlowRefill {
 		return r
 	}
@@ -185,7 +186,7 @@ func (r *Rule) ShareSlowRates(k int) *Rule {
 }
 
 // Remaining returns the whole tokens that the key has, rounded down. Below 0 the key is in debt.
-func (r *Rule) Remaining(s State, now Instant) int64 {
+func (r *Meter) Remaining(s State, now Instant) int64 {
 	if len(s.Data) == 0 {
 		return r.limit
 	}
@@ -193,7 +194,7 @@ func (r *Rule) Remaining(s State, now Instant) int64 {
 }
 
 // Tokens is Remaining with the fraction.
-func (r *Rule) Tokens(s State, now Instant) float64 {
+func (r *Meter) Tokens(s State, now Instant) float64 {
 	l := r.algorithm.level(s, s.clock(now))
 	if r.denyAll && l.whole >= 0 {
 		return 0
@@ -203,8 +204,8 @@ func (r *Rule) Tokens(s State, now Instant) float64 {
 }
 
 // Wait returns how long it takes until the key has n tokens. For n = 0 that is until it is out of debt.
-// The wait is Never if n is above Limit, or if the rule denies all.
-func (r *Rule) Wait(s State, now Instant, n int64) time.Duration {
+// The wait is Never if n is above Limit, or if the meter denies all.
+func (r *Meter) Wait(s State, now Instant, n int64) time.Duration {
 	if n > r.limit || r.denyAll {
 		return Never
 	}
@@ -214,13 +215,13 @@ func (r *Rule) Wait(s State, now Instant, n int64) time.Duration {
 
 // Reset returns how long it takes until the key's usage has fully expired. It leaves out usage that is set aside,
 // because that usage delays no request. The state equals that of a new key if Reset is 0 and SetsAside is false.
-func (r *Rule) Reset(s State, now Instant) time.Duration {
+func (r *Meter) Reset(s State, now Instant) time.Duration {
 	at := s.clock(now)
 	return waitFrom(now, at, r.algorithm.reset(s, at))
 }
 
-// Delay returns how long the token that was charged last waits in a queue. It is 0 for rules without a queue.
-func (r *Rule) Delay(s State, now Instant) time.Duration {
+// Delay returns how long the token that was charged last waits in a queue. It is 0 for meters without a queue.
+func (r *Meter) Delay(s State, now Instant) time.Duration {
 	b, ok := r.algorithm.(*tokenBucket)
 	if !ok || !b.queue {
 		return 0
@@ -238,7 +239,7 @@ func waitFrom(now, later Instant, wait time.Duration) time.Duration {
 
 // Charge counts n tokens as used, even if the key does not have them. Debt is capped at 8 times the larger of the
 // rate's count and the burst, so a rate of 0 counts nothing. Fixed and anchored windows count all tokens.
-func (r *Rule) Charge(s State, now Instant, n int64) State {
+func (r *Meter) Charge(s State, now Instant, n int64) State {
 	now = s.clock(now)
 	return State{now, r.algorithm.charge(s, now, max(n, 0))}
 }
@@ -252,7 +253,7 @@ type Outcome struct {
 }
 
 // Take charges n > 0 tokens to s if the key has them. wasNew reports whether Reset was 0 before.
-func (r *Rule) Take(s *State, now Instant, n int64) (o Outcome, wasNew bool) {
+func (r *Meter) Take(s *State, now Instant, n int64) (o Outcome, wasNew bool) {
 	if n <= r.limit && now >= max(s.Updated, 0) {
 		switch a := r.algorithm.(type) { // fast paths that decode the state only once
 		case *tokenBucket:
@@ -285,15 +286,15 @@ func (r *Rule) Take(s *State, now Instant, n int64) (o Outcome, wasNew bool) {
 // take is unknown, the newest tokens are refunded.
 //
 // A queue refunds only its tail, because the requests behind any other position keep their departure times.
-func (r *Rule) Refund(s State, now Instant, n int64, t Taken) State {
+func (r *Meter) Refund(s State, now Instant, n int64, t Taken) State {
 	now = s.clock(now)
 	t.Ago, t.Reset = max(t.Ago, 0), max(t.Reset, 0)
 	return State{now, r.algorithm.refund(s, now, min(max(n, 0), maxCount), t)}
 }
 
-// Add charges s with the unexpired usage of another state of the same rule, rate by rate. It adds only the newest limit
-// tokens, which keep their ages. The two states must not share memory.
-func (r *Rule) Add(s, other State, now Instant, limit int64) State {
+// Add charges s with the unexpired usage of another state of the same meter, rate by rate. It adds only the newest
+// limit tokens, which keep their ages. The two states must not share memory.
+func (r *Meter) Add(s, other State, now Instant, limit int64) State {
 	now = other.clock(s.clock(now))
 	return State{now, r.algorithm.add(s, other, now, min(max(limit, 0), maxCount))}
 }

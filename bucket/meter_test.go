@@ -28,7 +28,7 @@ func TestRuleProperties(t *testing.T) {
 		"1/s" + queued + ",max_wait=2.5s":     {3, 1, true, 3500 * time.Millisecond},
 		"1/s" + queued + ",shares=20,rank=19": {1, 0.05, true, 20 * time.Second},
 	} {
-		r := newKey(t, text).rule
+		r := newKey(t, text).meter
 		if got := (facts{r.Limit(), r.PerSecond(), r.Linear(), r.Retention()}); got != want || r.String() != text {
 			t.Errorf("%s: %s has %+v, want %+v", text, r, got, want)
 		}
@@ -43,8 +43,8 @@ func TestDebtIsCapped(t *testing.T) {
 		k := newKey(t, text)
 		k.charge(math.MaxInt64)
 		k.charge(math.MaxInt64)
-		// The rules with 20/s beside 10/min may owe 160.
-		if got := k.remaining(); got != -80*int64(len(k.rule.rates)) || k.reset() > 9*k.rule.Retention() {
+		// The meters with 20/s beside 10/min may owe 160.
+		if got := k.remaining(); got != -80*int64(len(k.meter.rates)) || k.reset() > 9*k.meter.Retention() {
 			t.Errorf("%s: %d tokens, new in %v", text, got, k.reset())
 		}
 	}
@@ -54,18 +54,18 @@ func TestFixedAndAnchoredWindowsCountEveryToken(t *testing.T) {
 	for _, kind := range []string{fixed, anchored} {
 		k := newKey(t, "10/h"+kind)
 		k.charge(1000)
-		other := k.rule.Charge(State{}, k.now, 2000)
-		k.state = k.rule.Add(k.state, other, k.now, math.MaxInt64) // as in a merge or a replay
-		k.state, _ = k.rule.ChargeLate(k.state, k.now, 4000, 0, 0)
+		other := k.meter.Charge(State{}, k.now, 2000)
+		k.state = k.meter.Add(k.state, other, k.now, math.MaxInt64) // as in a merge or a replay
+		k.state, _ = k.meter.ChargeLate(k.state, k.now, 4000, 0, 0)
 		expect.Equal(t, kind+": tokens", k.remaining(), 10-7000)
-		if p := k.rule.Packed(); p != nil {
+		if p := k.meter.Packed(); p != nil {
 			origin, _ := p.Span(k.now)
 			_, fits := p.Pack(k.state, origin, k.now)
 			expect.Equal(t, "a word holds that usage", fits, false)
 		}
 		for range 3 {
 			k.charge(math.MaxInt64)
-			k.state = k.rule.Add(k.state, k.rule.Charge(State{}, k.now, math.MaxInt64), k.now, math.MaxInt64)
+			k.state = k.meter.Add(k.state, k.meter.Charge(State{}, k.now, math.MaxInt64), k.now, math.MaxInt64)
 		}
 		expect.Equal(t, kind+": tokens after absurd charges", k.remaining(), 10-maxCount)
 		k.now = k.now.Add(k.wait(10))
@@ -91,7 +91,7 @@ func TestEarlyRefundIsFullAndLateRefundIsIgnored(t *testing.T) {
 			t.Errorf("%s: %v tokens after an early refund", text, k.tokens())
 		}
 		cancel = k.estimate(10)
-		k.now = k.now.Add(k.rule.Retention())
+		k.now = k.now.Add(k.meter.Retention())
 		k.charge(10)
 		if cancel(); k.tokens() != 0 {
 			t.Errorf("%s: %v tokens after a late refund", text, k.tokens())
@@ -249,15 +249,15 @@ func TestAddKeepsAges(t *testing.T) {
 			spend(both, k.now, 2)
 		}
 		expect.Equal(t, text+": tokens after adding at most 3",
-			a.rule.Remaining(a.rule.Add(State{}, b.state, a.now, 3), a.now), 7)
+			a.meter.Remaining(a.meter.Add(State{}, b.state, a.now, 3), a.now), 7)
 		a.now, both.now = t0+2e6, t0+2e6
-		a.state = a.rule.Add(a.state, b.state, a.now, math.MaxInt64)
+		a.state = a.meter.Add(a.state, b.state, a.now, math.MaxInt64)
 		expect.Equal(t, text+": tokens", a.remaining(), 2)
 		// Two buckets have refilled side by side for 2 ms.
 		expect.InRange(t, text+": reset", a.reset(), both.reset()-2*time.Millisecond, both.reset())
 		later := b.now.Add(b.reset())
 		expect.Equal(t, text+": reset after adding expired usage",
-			a.rule.Reset(a.rule.Add(State{}, b.state, later, 10), later), 0)
+			a.meter.Reset(a.meter.Add(State{}, b.state, later, 10), later), 0)
 	}
 }
 
@@ -305,21 +305,21 @@ func TestConvert(t *testing.T) {
 
 func TestConvertKeepsTheAgeOfUsageInTheSameShape(t *testing.T) {
 	for _, algorithm := range []string{fixed, anchored, sliding, logged} {
-		k, to := newKey(t, "10/min"+algorithm), newKey(t, "20/min"+algorithm).rule
+		k, to := newKey(t, "10/min"+algorithm), newKey(t, "20/min"+algorithm).meter
 		k.charge(4)
 		k.now = k.now.Add(20 * second)
 		want := k.reset()
-		if got := to.Reset(to.Convert(k.state, k.now, k.rule), k.now); got != want {
+		if got := to.Reset(to.Convert(k.state, k.now, k.meter), k.now); got != want {
 			t.Errorf("%s: full in %v, want %v", to, got, want)
 		}
 	}
 }
 
 func TestConvertMatchesRatesByPeriod(t *testing.T) {
-	k, to := newKey(t, "10/s+30/d"), newKey(t, "40/d+20/s+50/h").rule
+	k, to := newKey(t, "10/s+30/d"), newKey(t, "40/d+20/s+50/h").meter
 	k.charge(10)
 	k.now = k.now.Add(5 * second)
-	s := to.Convert(k.state, k.now, k.rule)
+	s := to.Convert(k.state, k.now, k.meter)
 	for i, want := range []int64{10, 0, 10} {
 		if got := to.Usage(s, k.now)[i].Used; got != want {
 			t.Errorf("%s has used %d, want %d", to.spec.Rates[i], got, want)
@@ -341,12 +341,12 @@ func TestWithRates(t *testing.T) {
 		{"10/min" + fixed, "100/h", "this limit counts per minute; 100/h is about 1/minute"},
 		{"10/min" + logged, "5/d", "this limit counts per minute; 5/d is less than 1/minute"},
 	} {
-		s, err := newKey(t, c.limit).rule.Spec().WithRates(newKey(t, c.rates).rule.Spec().Rates)
+		s, err := newKey(t, c.limit).meter.Spec().WithRates(newKey(t, c.rates).meter.Spec().Rates)
 		var got string
 		if err != nil {
 			got = errtext.Message(err)
-		} else if rule, err := Compile(s); err == nil {
-			got = rule.String()
+		} else if meter, err := Compile(s); err == nil {
+			got = meter.String()
 		}
 		if got != c.want {
 			t.Errorf("%s with %s: %q, want %q", c.limit, c.rates, got, c.want)
@@ -360,7 +360,7 @@ func TestSharesAddUpToTheLimit(t *testing.T) {
 		for k := 1; k < 13; k++ {
 			passed := 0
 			for rank := range k {
-				passed += spendMany(&key{rule: newKey(t, text).rule.Share(k, rank)}, t0, 11)
+				passed += spendMany(&key{meter: newKey(t, text).meter.Share(k, rank)}, t0, 11)
 			}
 			expect.Equal(t, fmt.Sprintf("%s: tokens of %d shares", text, k), passed, 10)
 		}
@@ -375,7 +375,7 @@ func TestNoAllocationsIfDataHasCapacity(t *testing.T) {
 		if n := testing.AllocsPerRun(10, func() {
 			spend(k, k.now.Add(k.wait(2)).Add(1), 2)
 			k.refund(1, Taken{Ago: 1, Reset: k.reset()})
-			k.state = k.rule.Convert(k.rule.Add(k.state, other.state, k.now, 1), k.now, k.rule)
+			k.state = k.meter.Convert(k.meter.Add(k.state, other.state, k.now, 1), k.now, k.meter)
 		}); n > 0 {
 			t.Errorf("%s: %v allocations", text, n)
 		}
