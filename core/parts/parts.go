@@ -50,7 +50,7 @@ type Node struct {
 	cause   atomic.Pointer[error] // the result of Err
 }
 
-// Reloads holds the counters of stats.ReloadStats. A node may have several reloaders, which share them.
+// Reloads holds the counters of hybrid.ReloadStats. A node may have several reloaders, which share them.
 type Reloads struct {
 	Applied, Rejected atomic.Uint64
 	Failing           atomic.Int64 // the reloaders whose last reload was rejected

@@ -35,7 +35,7 @@ func (ch *Checker) membershipStatus() *membershipStatus {
 	return &membershipStatus{Leader: s.Leader, Epoch: s.Epoch, Members: slices.Sorted(slices.Values(s.Members)),
 		Leased: s.Leased, Lapses: s.LeaseLapses, Uptime: time.Since(ch.parts.Started),
 		Farthest: info.Farthest, FarthestMember: info.FarthestMember, WAN: info.WAN, Tick: ch.parts.SyncInterval,
-		UnderReplicated: ch.parts.Engine.UnderReplicated(), Loss: inspect.Loss(ch.parts.Engine.Loss())}
+		UnderReplicated: ch.parts.Engine.UnderReplicated(), Loss: ch.parts.Engine.Loss()}
 }
 
 // checkSize checks the size of this node's membership view.

@@ -70,7 +70,7 @@ func (w *watcher) run(n *parts.Node) {
 	w.loggedUntil = clock.At(n.Started.Add(-incidentWindow))
 	for {
 		w.poll(n.Engine.Health(), n.Joined(), time.Now())
-		w.logLoss(inspect.Loss(n.Engine.Loss()), partitions, n.Engine.Now())
+		w.logLoss(n.Engine.Loss(), partitions, n.Engine.Now())
 		select {
 		case <-w.done:
 			return

@@ -38,7 +38,7 @@ func (d *Directory) Info() inspect.Info {
 	h := d.parts.Engine.Info()
 	i := inspect.Info{Node: d.parts.Name, Partitions: h.Partitions, K: h.MemberCount, Leader: h.Leader, Epoch: h.Epoch,
 		Lease: h.Lease, HandoffTimeout: h.HandoffTimeout, Grace: neverIfNegative(h.Grace), Handoffs: h.Handoffs,
-		UnderReplicated: d.parts.Engine.UnderReplicated(), Loss: inspect.Loss(d.parts.Engine.Loss())}
+		UnderReplicated: d.parts.Engine.UnderReplicated(), Loss: d.parts.Engine.Loss()}
 	if err := d.parts.Ready(); err != nil {
 		i.Reason = errtext.Message(err)
 	} else {

@@ -67,7 +67,7 @@ func (col *Collector) ClusterStats(ctx context.Context) (ClusterStats, error) {
 func (col *Collector) NodeStats() NodeStats {
 	h := col.parts.Engine.Info()
 	return NodeStats{Node: col.parts.Name, Ready: col.parts.Ready() == nil, K: h.MemberCount, Stats: col.FullStats(),
-		Loss: inspect.Loss(col.parts.Engine.Loss())}
+		Loss: col.parts.Engine.Loss()}
 }
 
 // handleStats sends this node's statistics. It ignores the request, which later versions may use.
