@@ -104,7 +104,7 @@ func TestASmallPoolIsExactWhileMembersChange(t *testing.T) {
 
 // The owner spends all but its pool, and then nine nodes spend one token each.
 func TestHybridExceedsAWindowOnceByTheStatedExcess(t *testing.T) {
-	scale.SkipIfSmall(t)
+	scale.SkipIfShort(t)
 	for burst, excess := range map[int64]int64{1: 9, 6: 6, 18: 0} {
 		w := mixed(t, 3, 7, inMode(perMinute(burst), Hybrid, FallbackShare)).giveAllowances()
 		expect.Equal(t, "the stated excess", Excess(*w.owner("k").limit.Current(), 10, 1), excess)
@@ -159,7 +159,7 @@ func TestAnInstanceNeverContinuesAlone(t *testing.T) {
 }
 
 func TestAnIdleInstanceSendsLittle(t *testing.T) {
-	scale.SkipIfSmall(t)
+	scale.SkipIfShort(t)
 	w := mixed(t, 3, 20, slow(100))
 	w.sleep(2 * sec)
 	heartbeats := 0
@@ -282,7 +282,7 @@ func bytesOfAJoin(t *testing.T, instances int) (sum int) {
 
 // One more holder leaves each allowance as large as it was, so the owners recall none.
 func TestAJoinThatShrinksNoAllowanceRecallsNothing(t *testing.T) {
-	scale.SkipIfSmall(t)
+	scale.SkipIfShort(t)
 	const instances = 60
 	w := mixed(t, 3, isInstance, inMode(perMinute(10), Hybrid, FallbackShare))
 	w.sleep(sec)
@@ -294,7 +294,7 @@ func TestAJoinThatShrinksNoAllowanceRecallsNothing(t *testing.T) {
 }
 
 func TestAJoinCostsEachOtherInstanceOneSmallMessage(t *testing.T) {
-	scale.SkipIfSmall(t)
+	scale.SkipIfShort(t)
 	few, many := bytesOfAJoin(t, 10), bytesOfAJoin(t, 60)
 	expect.InRange(t, "bytes for each of 50 more nodes", (many-few)/50, 1, 120)
 }

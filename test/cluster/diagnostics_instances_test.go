@@ -26,7 +26,7 @@ func startSixNodes(t *testing.T, limits ...jatah.Limit) *testnode.Cluster {
 }
 
 func TestKilledInstancesRaiseNoAlarm(t *testing.T) {
-	scale.SkipIfSmall(t)
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startSixNodes(t, slowLimit)
@@ -66,7 +66,7 @@ func wantNoAlarm(t *testing.T, node *jatah.Node, seen uint64) {
 }
 
 func TestKeysIncludeTheSharesOfInstances(t *testing.T) {
-	scale.SkipIfSmall(t)
+	scale.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startSixNodes(t, jatah.Limit{Name: "api", Rate: jatah.PerDay(60), Mode: jatah.Split})

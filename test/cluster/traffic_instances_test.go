@@ -120,7 +120,7 @@ func TestHybridStaysLocalDuringADeployment(t *testing.T) {
 }
 
 func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
-	scale.SkipIfSmall(t)
+	scale.SkipIfShort(t)
 	t.Parallel()
 	checked.Run(t, jatah.Limit{Name: "daily", Rate: jatah.PerDay(60)}, 0, func(cc *checked.Cluster) {
 		startMixed(cc, 3)

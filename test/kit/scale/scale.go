@@ -1,5 +1,5 @@
-// Package scale sizes the tests. "go test ./..." runs them at a small size, the gate also at scale 2, and the
-// nightly run at scale 10.
+// Package scale sizes the tests. "go test ./..." runs them at a small size, the gate at scale 2, and the nightly
+// run at scale 10.
 //
 // Two environment variables apply to all packages:
 //
@@ -41,7 +41,7 @@ func Seeds(t *testing.T, n int, test func(t *testing.T, seed uint64)) {
 	}
 }
 
-// SkipIfShort skips a test under -short. It is for tests that take about 0.3 s or more.
+// SkipIfShort skips a test under -short. It is for tests that would slow down the race detector.
 // Call it outside a synctest bubble, because a skip ends only the bubble.
 func SkipIfShort(t testing.TB) {
 	t.Helper()
@@ -51,7 +51,7 @@ func SkipIfShort(t testing.TB) {
 }
 
 // SkipIfSmall skips a test at the default scale. It is for tests without a small size, such as filling a bound,
-// and for most scenarios that take a tenth of a second or more.
+// and for scenarios that take half a second or more.
 // A test that must kill a mutant may use it too, because the mutants run their tests at scale 2.
 func SkipIfSmall(t testing.TB) {
 	t.Helper()
