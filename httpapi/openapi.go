@@ -5,7 +5,7 @@ import (
 	"net/http"
 )
 
-// openAPI describes all calls. The module test/schemas checks the requests and responses of our tests against it.
+// openAPI describes all calls. Package test/external/schemas checks the requests and responses of our tests against it.
 //
 //go:embed openapi.yaml
 var openAPI []byte

@@ -1,4 +1,4 @@
-// These tests cover what is particular to Node, against a fake node. The scenarios in test/clients use real ones.
+// These tests cover what is particular to Node, against a fake node. The scenarios in test/external/clients use real ones.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { once } from "node:events";

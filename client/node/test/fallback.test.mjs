@@ -1,4 +1,4 @@
-// What the scenarios in test/clients cannot show of the middleware's fallback: its timing, memory and probes.
+// What the scenarios in test/external/clients cannot show of the middleware's fallback: its timing, memory and probes.
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { createRequire } from "node:module";

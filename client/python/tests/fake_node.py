@@ -1,4 +1,4 @@
-"""A node that answers as a test tells it to. The behaviour with real nodes is tested in test/clients."""
+"""A node that answers as a test tells it to. The behaviour with real nodes is tested in test/external/clients."""
 
 import json
 import threading

@@ -17,8 +17,8 @@ import (
 	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
-// These are the faults that test/chaos lacks. Their limit has the fallback wait, under which a stall of the machine
-// admits nothing extra, and it refills no token during a test.
+// These are the faults that test/external/chaos lacks. Their limit has the fallback wait, under which a stall of the
+// machine admits nothing extra, and it refills no token during a test.
 const (
 	yearlyQuota = 20
 	yearlyFlag  = "yearly=20/year,fallback=wait"

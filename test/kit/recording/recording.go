@@ -1,4 +1,4 @@
-// Package recording passes data from the tests of the main module to the module test/schemas, which validates it.
+// Package recording passes data from the tests of the main module to test/external/schemas, which validates it.
 // That keeps the validators out of our go.mod, where they would force their versions on every user.
 package recording
 

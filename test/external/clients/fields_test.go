@@ -45,8 +45,8 @@ func everyField(s *scene) {
 	}
 	var want map[string]any
 	check(s.T, json.Unmarshal([]byte(fullDecision), &want))
-	types := s.section("../../client/node/src/decision.ts", `(?s)interface State.*interface Decisions`)
-	schema := s.section("../../httpapi/openapi.yaml", `(?m)^    Decision:\n      type: object\n(      .*\n)+`)
+	types := s.section("../../../client/node/src/decision.ts", `(?s)interface State.*interface Decisions`)
+	schema := s.section("../../../httpapi/openapi.yaml", `(?m)^    Decision:\n      type: object\n(      .*\n)+`)
 	for _, match := range regexp.MustCompile(`(?m)^ {8}(\w+):`).FindAllStringSubmatch(schema, -1) {
 		name := match[1]
 		if slices.Contains(notOfATake, name) {

@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah/test/kit/recording"
 )
 
-const repository = "../../"
+const repository = "../../../"
 
 // record runs the tests of a package of the main module, unless the caller has supplied recordings.
 func record(t *testing.T, pkg string) {

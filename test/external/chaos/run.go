@@ -98,7 +98,8 @@ func (r *run) prepare(ctx context.Context, dir string) error {
 	program := r.o.Program
 	if program == "" {
 		r.o.Log("building the node")
-		if program, err = launch.Build(ctx, "../..", "./cmd/jatah", dir, fmt.Sprint("-race=", r.o.Race)); err != nil {
+		race := fmt.Sprint("-race=", r.o.Race)
+		if program, err = launch.Build(ctx, "../../..", "./cmd/jatah", dir, race); err != nil {
 			return err
 		}
 	}

@@ -22,7 +22,7 @@ type cure struct {
 // cures are those for the last release. Empty the list after a release.
 var cures = []cure{}
 
-const cureAdvice = `Then add the step to cures in test/compat/config_test.go, so that this test can take it:
+const cureAdvice = `Then add the step to cures in test/external/compat/config_test.go, so that this test can take it:
 	{step: "SETTING", says: "A PART OF THE ERROR", old: "A REGULAR EXPRESSION", new: "ITS REPLACEMENT"},
 SETTING is the setting that the error is about. If the step sets a variable, write variable: "NAME=VALUE" instead.`
 

@@ -20,11 +20,11 @@ import (
 // build puts the program jatah into dir, and ratelimit's service_cmd too unless it cannot be downloaded. Call it in
 // the directory of this module.
 func build(ctx context.Context, dir string) (withPeer bool, err error) {
-	if _, err := launch.Build(ctx, "../../server/envoy", "./cmd/jatah", dir); err != nil {
+	if _, err := launch.Build(ctx, "../../../server/envoy", "./cmd/jatah", dir); err != nil {
 		return false, err
 	}
 	const unavailable = 3 // the script's exit code after it has printed SKIPPED
-	download := exec.CommandContext(ctx, "../../.ci/download-peer", "ratelimit")
+	download := exec.CommandContext(ctx, "../../../.ci/download-peer", "ratelimit")
 	download.Stdout, download.Stderr = os.Stderr, os.Stderr
 	err = download.Run()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == unavailable {

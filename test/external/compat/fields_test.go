@@ -38,7 +38,7 @@ func (v *tree) settings(t *testing.T, path string) names {
 }
 
 // calls returns the calls of the HTTP API with their parameters, statuses, headers and fields.
-// The module test/schemas holds openapi.yaml to what a node accepts and sends.
+// Package test/external/schemas holds openapi.yaml to what a node accepts and sends.
 func (v *tree) calls(t *testing.T) names {
 	d, all := v.document(t, "httpapi/openapi.yaml"), names{}
 	for path, item := range d.root["paths"].(object) {

@@ -30,7 +30,7 @@ func check(t *testing.T, err error) {
 }
 
 func buildNode(t *testing.T) string {
-	program, err := launch.Build(t.Context(), "../..", "./cmd/jatah", t.TempDir())
+	program, err := launch.Build(t.Context(), "../../..", "./cmd/jatah", t.TempDir())
 	check(t, err)
 	return program
 }

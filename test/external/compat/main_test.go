@@ -47,7 +47,7 @@ func TestMain(m *testing.M) {
 
 // prepare unpacks the release into the directory work.
 func prepare(work string) error {
-	root, err := filepath.Abs("../..")
+	root, err := filepath.Abs("../../..")
 	if err != nil {
 		return err
 	}

@@ -4,7 +4,7 @@
 set -euo pipefail
 python=$1
 testdata=$(cd "$(dirname "$0")" && pwd)
-client=$testdata/../../../client
+client=$testdata/../../../../client
 cd "$2"
 
 cp -r "$client/python" source # a build leaves files behind

@@ -85,6 +85,6 @@ func TestDetours(t *testing.T) {
 	t.Run("reloads", func(t *testing.T) { playAll(t, program, reloads, nil) })
 	t.Run("the last release", func(t *testing.T) {
 		released := slices.DeleteFunc(slices.Clone(scenarios), func(s scenario) bool { return s.unreleased })
-		playAll(t, proctest.BuildLastRelease(t, "../.."), released, nil)
+		playAll(t, proctest.BuildLastRelease(t, "../../.."), released, nil)
 	})
 }

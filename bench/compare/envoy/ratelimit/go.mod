@@ -1,5 +1,5 @@
-// This module only pins envoyproxy/ratelimit, which bench/envoy builds. Keep gRPC at the version of Jatah's go.mod.
-module github.com/jatah-io/jatah/bench/envoy/ratelimit
+// This module only pins envoyproxy/ratelimit, which bench/compare/envoy builds. Keep gRPC at the version of Jatah's go.mod.
+module github.com/jatah-io/jatah/bench/compare/envoy/ratelimit
 
 go 1.26.0
 

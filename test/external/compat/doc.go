@@ -13,6 +13,6 @@
 //
 // The tests need git and the history, so this is a module of its own, which go test ./... leaves out:
 //
-//	go -C test/compat test -count=1
+//	go -C test/external/compat test -count=1
 //	.ci/run compatibility             # also upgrades a cluster under load, and rolls it back
 package compat

@@ -28,7 +28,7 @@ func TestJava(t *testing.T) {
 	mustRun(t, "mvn", "-B", "-q", dependencyPlugin+":copy", "-Dartifact="+generator, "-Dmdep.stripVersion",
 		"-DoutputDirectory="+dir)
 	mustRun(t, "java", "-jar", filepath.Join(dir, "openapi-generator-cli.jar"), "generate", "-g", "java",
-		"-i", "../../httpapi/openapi.yaml", "-o", dir)
+		"-i", "../../../httpapi/openapi.yaml", "-o", dir)
 	mustRun(t, "java", "-cp", compileJava(t, dir), "testdata/GeneratedClient.java", "http://"+c.http[0])
 }
 
