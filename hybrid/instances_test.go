@@ -268,7 +268,7 @@ func TestAReleaseReachesAnIssuingInstanceWithoutTheOwner(t *testing.T) {
 func bytesOfAJoin(t *testing.T, instances int) (sum int) {
 	// Both periods must hold the same number of renewals and of heartbeats, so the period is a multiple of each interval.
 	const period = lease.RenewalTicks * idleRound
-	w := mixed(t, 3, isInstance, inMode(perMinute(10), Hybrid, FallbackShare))
+	w := mixed(t, 3, instances, inMode(perMinute(10), Hybrid, FallbackShare))
 	w.steady = true
 	w.sleep(period) // until the heartbeats that measure new peers have ended
 	w.onPacket = func(msg []byte) { sum += len(msg) }
@@ -284,7 +284,7 @@ func bytesOfAJoin(t *testing.T, instances int) (sum int) {
 func TestAJoinThatShrinksNoAllowanceRecallsNothing(t *testing.T) {
 	scale.SkipIfShort(t)
 	const instances = 60
-	w := mixed(t, 3, isInstance, inMode(perMinute(10), Hybrid, FallbackShare))
+	w := mixed(t, 3, instances, inMode(perMinute(10), Hybrid, FallbackShare))
 	w.sleep(sec)
 	recalls := w.countSent(allowance.KindRecall)
 	w.revive(w.nodes[3+instances])

@@ -40,8 +40,8 @@ func decodeInstanceOffer(encoded []byte) *instanceOffer {
 	return &o
 }
 
-// instance is an instance's side of the exchange with its servers. Only one goroutine uses it.
-type instance struct {
+// exchange is an instance's side of the exchange with its servers. Only one goroutine uses it.
+type exchange struct {
 	r        *Registry
 	offer    instanceOffer
 	encoded  map[*spec.Spec][]byte // the definitions in offer, so that each Define encodes only one
@@ -51,7 +51,7 @@ type instance struct {
 
 // followServers exchanges limits with the servers until the node ends.
 func (r *Registry) followServers() {
-	s := instance{r: r}
+	s := exchange{r: r}
 	poll := time.NewTimer(pollInterval)
 	defer poll.Stop()
 	for {
@@ -80,7 +80,7 @@ func (r *Registry) followServers() {
 
 // offerLimits tells the servers the definitions of this node's program. It includes those that an operator has
 // replaced, so that the servers already have them when the operator's definition is removed.
-func (s *instance) offerLimits() {
+func (s *exchange) offerLimits() {
 	own := s.r.programLimits()
 	encoded, hash, free := map[*spec.Spec][]byte{}, xxhash.New(), maxAdoptedBytes
 	s.offer.Limits = nil
@@ -104,12 +104,12 @@ func (s *instance) offerLimits() {
 	s.sendOffer()
 }
 
-func (s *instance) sendOffer() {
+func (s *exchange) sendOffer() {
 	s.offer.Proposed = s.proposals()
 	s.r.parts.Cluster.SetOffer(wire.Marshal(&s.offer))
 }
 
-func (s *instance) proposals() (names []string) {
+func (s *exchange) proposals() (names []string) {
 	for _, l := range s.offer.Limits {
 		if s.r.isOutvoted(l) && s.outvoted[l.Name] <= proposalTime {
 			names = append(names, l.Name)
@@ -119,7 +119,7 @@ func (s *instance) proposals() (names []string) {
 }
 
 // advanceOutvoted adds pollInterval to the time of each outvoted definition, and warns at outvotedTimeout.
-func (s *instance) advanceOutvoted() {
+func (s *exchange) advanceOutvoted() {
 	r, outvoted := s.r, map[string]time.Duration{}
 	for _, l := range s.offer.Limits {
 		if r.isOutvoted(l) {

@@ -17,8 +17,8 @@ import (
 
 var mergedName = published.OverrideName("api", spec.Override{Key: "ada"})
 
-// parts has the plans of the overrides of one key that have not ended.
-type parts struct{ timed, permanent string }
+// entryParts has the plans of the overrides of one key that have not ended.
+type entryParts struct{ timed, permanent string }
 
 // A copyOfEntry is the register of one node, which holds the overrides of one key.
 type copyOfEntry struct {
@@ -47,7 +47,7 @@ func (c copyOfEntry) entry() *published.Override {
 	return entry.InForce(time.Now())
 }
 
-func (c copyOfEntry) parts() (p parts) {
+func (c copyOfEntry) entryParts() (p entryParts) {
 	for o := range c.entry().Both() {
 		if o.Timed() {
 			p.timed = o.Plan
@@ -59,8 +59,8 @@ func (c copyOfEntry) parts() (p parts) {
 }
 
 // change makes a random change, and applies the documented rules to want, as if all nodes had seen it at once.
-func (c copyOfEntry) change(rng *rand.Rand, plan string, want *parts) {
-	old, seen := c.entry(), c.parts()
+func (c copyOfEntry) change(rng *rand.Rand, plan string, want *entryParts) {
+	old, seen := c.entry(), c.entryParts()
 	o := published.Override{Limit: "api", Override: spec.Override{Key: "ada", Plan: plan}, At: time.Now()}
 	var next *published.Override
 	var keeps replicated.Part
@@ -80,14 +80,14 @@ func (c copyOfEntry) change(rng *rand.Rand, plan string, want *parts) {
 		want.permanent = plan
 	case kind == 4:
 		next, keeps = o.Over(old, false)
-		*want = parts{permanent: plan}
+		*want = entryParts{permanent: plan}
 	default:
 		o.Until = o.At.Add(time.Hour)
 		next, keeps = o.Over(old, false)
 		want.timed = plan
 	}
 	if c.Combine == nil {
-		keeps, *want = replicated.None, parts{}
+		keeps, *want = replicated.None, entryParts{}
 	}
 	write, err := writeOf(mergedName, next, keeps)
 	expect.Is(c.t, "writeOf", err, nil)
@@ -95,13 +95,13 @@ func (c copyOfEntry) change(rng *rand.Rand, plan string, want *parts) {
 	expect.Is(c.t, "Prepare", err, nil)
 	c.Commit(change)
 	if c.Combine == nil {
-		*want = c.parts()
+		*want = c.entryParts()
 	}
 }
 
 // changeAtRandom makes changes at nodes that have missed some of the earlier ones. It returns all records that a node
 // has had. Without a pause, the changes have equal versions, and their order is unknown.
-func changeAtRandom(rng *rand.Rand, nodes []copyOfEntry, pause time.Duration) (history [][]byte, want parts) {
+func changeAtRandom(rng *rand.Rand, nodes []copyOfEntry, pause time.Duration) (history [][]byte, want entryParts) {
 	for i := range 1 + rng.IntN(8) {
 		time.Sleep(pause)
 		node := nodes[rng.IntN(len(nodes))]
@@ -159,14 +159,14 @@ func TestAnyOrderOfDeliveryGivesTheSameEntry(t *testing.T) {
 					reader.receive(history[k])
 				}
 				if simultaneous && round == 0 {
-					want = reader.parts()
+					want = reader.entryParts()
 				}
-				expect.Equal(t, fmt.Sprint("seed ", seed, ": after a random order"), reader.parts(), want)
+				expect.Equal(t, fmt.Sprint("seed ", seed, ": after a random order"), reader.entryParts(), want)
 				nodes = append(nodes, reader)
 			}
 			settle(t, rng, nodes)
 			for _, node := range nodes {
-				expect.Equal(t, fmt.Sprint("seed ", seed, ": in the end"), node.parts(), want)
+				expect.Equal(t, fmt.Sprint("seed ", seed, ": in the end"), node.entryParts(), want)
 			}
 		})
 	}

@@ -33,7 +33,7 @@ func newTrack(r rule, key string) *track {
 		panic(err) // Options has checked the rate
 	}
 	t := &track{rule: r, key: key, sharing: map[*node]bool{}}
-	t.name, t.most.Rules, t.most.Excess = r.name+" "+key, []*bucket.Meter{most}, 1
+	t.name, t.most.Meters, t.most.Excess = r.name+" "+key, []*bucket.Meter{most}, 1
 	t.waits, t.whole, t.shifts = r.fallback == "wait", r.fallback == "local", r.mode == "split" || r.algorithm != ""
 	if r.refunded { // the tokens of a denied take-all refill before they return
 		t.most.Excess += r.burst

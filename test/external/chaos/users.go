@@ -69,7 +69,7 @@ type user struct {
 	subject
 	request request
 	least   *bucket.Meter // of its limit, without a plan
-	hybrid  bool         // the limit has mode hybrid
+	hybrid  bool          // the limit has mode hybrid
 }
 
 // answer is a node's decision. The source "deny" stands for 503.
@@ -82,7 +82,7 @@ type answer struct {
 
 func newUser(l client.Limit, rate bucket.Rate, name string) *user {
 	u := &user{request: request{Limit: l.Name, Key: client.Key{name}, Cost: 1}, least: exact(l.Algorithm, rate)}
-	u.name, u.most.Rules = l.Name+" "+name, []*bucket.Meter{u.least}
+	u.name, u.most.Meters = l.Name+" "+name, []*bucket.Meter{u.least}
 	u.waits, u.hybrid = l.Fallback == "wait", l.Mode == "hybrid"
 	u.whole = l.Fallback == "" && rate.Per <= longestRefill || l.Plans != nil // a new plan enlarges a share
 	return u
@@ -196,7 +196,7 @@ func (r *run) live(ctx context.Context, l client.Limit, number int) {
 		if l.Plans != nil && i == 2 {
 			u.request.Plan = "pro"
 			most *= 2
-			u.most.Rules = []*bucket.Meter{exact(l.Algorithm, bucket.Per(2*quota, day))}
+			u.most.Meters = []*bucket.Meter{exact(l.Algorithm, bucket.Per(2*quota, day))}
 		}
 		costs := []int64{1, 1 + rng.Int64N(most), most, most}
 		if u.hybrid { // the others are mostly too large for a local decision

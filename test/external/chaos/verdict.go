@@ -96,14 +96,14 @@ func (r *run) shareOf(k *subject, shares map[int]*checker.Decider, events []even
 		return nil
 	}
 	if shares[i] == nil {
-		rule := k.most.Rules[0]
+		rule := k.most.Meters[0]
 		if !k.whole {
 			rule = rule.Share(r.o.fewest(), 0)
 		}
 		shares[i] = &checker.Decider{Name: "the share of " + nodeName(a.node)}
-		shares[i].Rules = []*bucket.Meter{rule}
+		shares[i].Meters = []*bucket.Meter{rule}
 	}
-	shares[i].Excess = max(shares[i].Excess, a.Cost-shares[i].Rules[0].Limit()) // a full share admits any cost
+	shares[i].Excess = max(shares[i].Excess, a.Cost-shares[i].Meters[0].Limit()) // a full share admits any cost
 	return shares[i]
 }
 
@@ -145,7 +145,7 @@ func (r *run) checkKeys() string {
 // denialsOf returns the history by which a user's denials are judged. A stall excuses none.
 func (r *run) denialsOf(u *user, events []event) *checker.History {
 	h := r.historyOf(&u.subject, events, nil)
-	h.Rules, h.Least = nil, u.least
+	h.Meters, h.Least = nil, u.least
 	denied := false
 	for _, c := range h.Calls {
 		if c.Tag.(*answer).raised {

@@ -47,7 +47,7 @@ func (cc *Cluster) overAdmission(key string, counts func(jatah.Source) bool) flo
 
 // history returns the history of a key. No fault may lose tokens of a slow quota. Called with cc.mu held.
 func (cc *Cluster) history(l jatah.Limit, rule *bucket.Meter, calls []*checker.Call) *checker.History {
-	h := &checker.History{Epoch: clock.At(cc.Begin), Bucket: checker.Bucket{Rules: []*bucket.Meter{rule}}, Calls: calls}
+	h := &checker.History{Epoch: clock.At(cc.Begin), Bucket: checker.Bucket{Meters: []*bucket.Meter{rule}}, Calls: calls}
 	for _, span := range cc.faults {
 		f := checker.Fault{Span: span, Exact: l.Fallback == jatah.FallbackWait}
 		if rule.Retention() <= bucket.SlowRefill {

@@ -14,9 +14,9 @@ import (
 // key to a wider Bucket. The rules then prove less, but they never report a violation that did not happen.
 type History struct {
 	Epoch  clock.Instant
-	Bucket              // the most that the key may get
+	Bucket               // the most that the key may get
 	Least  *bucket.Meter // the least that the key is entitled to; nil if its denials are not to be judged
-	Escrow int64        // the tokens that other nodes can have spent without the owner's knowledge
+	Escrow int64         // the tokens that other nodes can have spent without the owner's knowledge
 	Faults []Fault
 	Calls  []*Call
 
@@ -26,8 +26,8 @@ type History struct {
 
 // A Bucket bounds what a key gets.
 type Bucket struct {
-	Rules  []*bucket.Meter // one for each rate
-	Excess int64          // the tokens that may be admitted beyond the burst, as in mode hybrid
+	Meters []*bucket.Meter // one for each rate
+	Excess int64           // the tokens that may be admitted beyond the burst, as in mode hybrid
 }
 
 // Span is the time from one moment to another, both included.

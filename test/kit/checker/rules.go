@@ -57,7 +57,7 @@ func (h *History) Violations() []Violation {
 	j.checkOwnBuckets()
 	owned := j.where(func(c *Call) bool { return !c.Fallback && !h.split(Span{c.asOf(), c.departure().To}) })
 	slices.SortStableFunc(owned, func(a, b *Call) int { return cmp.Compare(a.asOf(), b.asOf()) })
-	for _, rule := range h.Rules {
+	for _, rule := range h.Meters {
 		if c, extra := overdrawn(h.bestCase(rule), h.Excess, owned); c != nil {
 			j.report(j.ruleOf(c), c, "%.2f tokens too many under %v", extra, rule)
 		}
@@ -118,7 +118,7 @@ func (j *judge) checkOwnBuckets() {
 		}
 		seen = append(seen, d)
 		own := j.where(func(c *Call) bool { return c.Decider == d })
-		for _, rule := range d.Rules {
+		for _, rule := range d.Meters {
 			if c, extra := overdrawn(j.bestCaseOf(d, rule), d.Excess, own); c != nil {
 				j.report(OwnBucket, c, "%s has admitted %.2f tokens too many under %v", d.Name, extra, rule)
 			}

@@ -13,7 +13,7 @@ func TestRules(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	share := &Decider{Name: "a share", Bucket: Bucket{Rules: []*bucket.Meter{daily.Share(4, 0)}}}
+	share := &Decider{Name: "a share", Bucket: Bucket{Meters: []*bucket.Meter{daily.Share(4, 0)}}}
 	call := func(second, tokens int64, outcome Outcome, change ...func(*Call)) *Call {
 		at := time.Duration(second) * time.Second
 		c := &Call{Span: Span{at, at}, Tokens: tokens, Outcome: outcome}
@@ -82,7 +82,7 @@ func TestRules(t *testing.T) {
 		"no recovery": {fault(0),
 			[]*Call{call(21, 1, Allowed, byShare)}, []Rule{Recovery}},
 	} {
-		h := History{Bucket: Bucket{Rules: []*bucket.Meter{daily}}, Least: daily, Faults: c.faults, Calls: c.calls}
+		h := History{Bucket: Bucket{Meters: []*bucket.Meter{daily}}, Least: daily, Faults: c.faults, Calls: c.calls}
 		var got []Rule
 		for _, v := range h.Violations() {
 			got = append(got, v.Rule)
@@ -109,7 +109,7 @@ func TestAFailedTakeRefillsAtAnOwnerThatIsCutOff(t *testing.T) {
 		"a denial gains nothing":  {Denied, 50, 20},
 	} {
 		for _, taken := range []int64{c.want, c.want + 1} {
-			h := History{Bucket: Bucket{Rules: []*bucket.Meter{rule}},
+			h := History{Bucket: Bucket{Meters: []*bucket.Meter{rule}},
 				Faults: []Fault{{Span: Span{start, end}, Exact: true}},
 				Calls: []*Call{
 					{Span: Span{start, start}, Tokens: c.tokens, Outcome: c.outcome, MayReturn: true, Settled: end},
