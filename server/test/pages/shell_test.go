@@ -93,7 +93,8 @@ func TestCommandsExist(t *testing.T) {
 
 func TestCommandsInProseExist(t *testing.T) {
 	eachPage(t, func(t *testing.T, p page) {
-		if p.path == "CHANGELOG.md" { // its upgrade steps name the commands and flags that are gone
+		// Upgrade steps name the commands and flags that are gone.
+		if p.path == "CHANGELOG.md" || p.path == "docs/how-to/upgrade.md" {
 			return
 		}
 		for _, span := range codeSpan.FindAllString(p.prose, -1) {
