@@ -146,7 +146,8 @@ func TestAnyOrderOfDeliveryGivesTheSameEntry(t *testing.T) {
 				pause = 0
 			}
 			history, want := changeAtRandom(rng, nodes, pause)
-			if rng.IntN(3) == 0 { // the records arrive when the timed overrides have expired
+			expired := rng.IntN(3) == 0 // the records arrive when the timed overrides have expired
+			if expired {
 				time.Sleep(2 * time.Hour)
 				want.timed = ""
 				for _, node := range nodes {
@@ -158,7 +159,8 @@ func TestAnyOrderOfDeliveryGivesTheSameEntry(t *testing.T) {
 				for _, k := range rng.Perm(len(history)) {
 					reader.receive(history[k])
 				}
-				if simultaneous && round == 0 {
+				// The timed write of a node that does not join erases a permanent one only if the two have met in time.
+				if unknown := simultaneous || expired && nodes[2].Combine == nil; unknown && round == 0 {
 					want = reader.entryParts()
 				}
 				expect.Equal(t, fmt.Sprint("seed ", seed, ": after a random order"), reader.entryParts(), want)

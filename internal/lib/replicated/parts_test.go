@@ -32,6 +32,16 @@ func TestTheExpiryOfATimedWriteRemovesNoPermanentPart(t *testing.T) {
 	expect.Equal(t, "content", contentAfter(t, combineLetters, permanentWrite, timedWrite, tombstone), "a=TP")
 }
 
+// The state file of such a node still has a timed write, which has expired without ever meeting the permanent one.
+func TestAnExpiredWriteErasesOnlyWhatItHasReplaced(t *testing.T) {
+	expired := record{Name: "a", Version: 2, Origin: 2, Value: []byte("T-"), Expires: 1}
+	expect.Equal(t, "content", contentAfter(t, combineLetters, permanentWrite, expired), "a=-P")
+	expect.Equal(t, "content", contentAfter(t, combineLetters, expired, permanentWrite), "a=-P")
+	expired.Shadows = true
+	expect.Equal(t, "content", contentAfter(t, combineLetters, permanentWrite, expired), "")
+	expect.Equal(t, "content", contentAfter(t, combineLetters, expired, permanentWrite), "")
+}
+
 func TestTheLastWriterWinsValuesThatCannotBeCombined(t *testing.T) {
 	unreadable := func(string, []byte, []byte) (Write, error) { return Write{}, errors.New("a later format") }
 	expect.Equal(t, "content", contentAfter(t, unreadable, permanentWrite, timedWrite), "a=T-")

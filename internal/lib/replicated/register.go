@@ -333,6 +333,9 @@ func (r *Register) merge(list []record) (names []string, err error) {
 	defer r.mu.Unlock()
 	now := time.Now()
 	for i := range list {
+		if list[i].expired(now) && !list[i].Shadows {
+			continue // it would erase an older record or not, depending on which of the two arrives first
+		}
 		t := r.tableOf(list[i].Name)
 		was := t.records[list[i].Name]
 		w := r.join(&list[i], was)
