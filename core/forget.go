@@ -78,15 +78,11 @@ func (n *Node) forgetAtServer(ctx context.Context, name string) error {
 	return nodeerr.Explain(hybrid.ErrNoAnswer, "no server has confirmed that %q is forgotten; try again", name)
 }
 
-func (n *Node) serveForget(ctx context.Context, _ string, encoded []byte) ([]byte, error) {
-	var request forgetRequest
-	if err := wire.Unmarshal(encoded, &request); err != nil {
-		return nil, err
-	}
+func (n *Node) serveForget(ctx context.Context, request forgetRequest) (forgetResponse, error) {
 	err := n.Forget(audit.WithActor(ctx, request.Actor), request.Name)
 	response := forgetResponse{Alive: errors.Is(err, nodeerr.ErrAlive), Unknown: errors.Is(err, nodeerr.ErrUnknownNode)}
-	if err != nil && response == (forgetResponse{}) {
-		return nil, err
+	if response == (forgetResponse{}) {
+		return response, err
 	}
-	return wire.Marshal(&response), nil
+	return response, nil
 }

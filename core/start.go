@@ -141,7 +141,7 @@ func newNode(cfg Config, server ServerConfig) *Node {
 		IsInstance: cfg.isInstance(), Started: time.Now(), WaitEnded: make(chan struct{}),
 	}
 	n.parts.Topics = fanout.New(cfg.Node, n.parts.Leaving.Load)
-	n.parts.Topics.Handle(forgetTopic, n.serveForget)
+	n.parts.Topics.Handle(forgetTopic, fanout.Typed(n.serveForget))
 	n.parts.ServeBackups()
 	now := func() clock.Instant { return n.parts.Engine.Now() } // the engine is made later
 	n.bans = bans.New(n.parts.Topics, cfg.alone(), now, func(limit string) bool {
@@ -171,7 +171,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	cfg.Register = n.registry.Register()
 	n.parts.Grid = timergrid.New()
 	cfg.Grid = n.parts.Grid
-	net := network{n: n}
+	net := new(network)
 	net.probes, n.cancelProbes = context.WithCancel(context.Background())
 	_, err := cluster.Start(ctx, cfg, cluster.Events{
 		// The engine is made only now, because an instance adopts the settings of the servers that it has found.
@@ -185,7 +185,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 			return n.openEngine(net, s.Ring, smallMessage)
 		},
 		Joining: func(c *cluster.Cluster) {
-			n.parts.Cluster = c
+			n.parts.Cluster, net.Cluster = c, c
 			n.parts.Topics.Connect(c)
 			n.parts.Engine.SetMaxMessage(c.MaxMessage())
 			if !n.cfg.isInstance() {
@@ -279,31 +279,13 @@ func (n *Node) unusableFiles() (findings []inspect.Finding) {
 
 // network carries the engine's messages over the cluster. The cluster is set before the engine knows any member.
 type network struct {
-	n      *Node
+	*cluster.Cluster
 	probes context.Context // ends when the node leaves
 }
 
-func (w network) Send(to string, msg []byte) error { return w.n.parts.Cluster.Send(to, msg) }
-
-func (w network) SendUrgent(to string, msg []byte) error {
-	return w.n.parts.Cluster.SendUrgent(to, msg)
+func (w *network) Dead(name string, process uint64) bool {
+	return w.Cluster.Dead(w.probes, name, process)
 }
-
-func (w network) Dead(name string, process uint64) bool {
-	return w.n.parts.Cluster.Dead(w.probes, name, process)
-}
-
-func (w network) Request(to string, msg []byte, done func([]byte, error)) error {
-	return w.n.parts.Cluster.Request(to, msg, done)
-}
-
-func (w network) QueueSend(to string, msg []byte) error { return w.n.parts.Cluster.QueueSend(to, msg) }
-
-func (w network) QueueRequest(to string, msg []byte, done func([]byte, error)) error {
-	return w.n.parts.Cluster.QueueRequest(to, msg, done)
-}
-
-func (w network) Flush() { w.n.parts.Cluster.Flush() }
 
 // setView tells the engine and the inspector about the members. The first view starts the engine.
 func (n *Node) setView(v *cluster.View) {

@@ -114,10 +114,7 @@ func (s *Store) callAll(ctx context.Context, q Request, each func(string, respon
 	case <-ctx.Done(): // the call below fails, and names the nodes
 	}
 	q.Normalized = []byte(s.normalized(q))
-	request, err := json.Marshal(q)
-	if err != nil {
-		return nil, nil // cannot happen with these fields
-	}
+	request, _ := json.Marshal(q) // it cannot fail with these fields
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	answered, missing = []string{}, []string{} // not nil: an empty list is [], not null

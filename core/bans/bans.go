@@ -67,7 +67,7 @@ func New(topics *fanout.Topics, alone bool, now func() clock.Instant, inDryRun f
 	topics.Handle(offerTopic, s.serveEach(s.acceptOffer))
 	topics.Handle(batchTopic, s.serveEach(s.receive))
 	topics.Handle(adminTopic, s.serveAdmin)
-	topics.Handle(inheritTopic, s.serveInherit)
+	topics.Handle(inheritTopic, fanout.Typed(s.serveInherit))
 	return s
 }
 

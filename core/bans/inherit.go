@@ -2,7 +2,6 @@ package bans
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/jatah-io/jatah/core/fanout"
@@ -48,7 +47,7 @@ func (s *Store) inherit(scope *Scope) {
 
 // tryInherit returns false if no other node has responded, or if the donor has not.
 func (s *Store) tryInherit(q inheritRequest) (done bool) {
-	counts, inCluster := s.askOthers(q)
+	counts := s.askOthers(q)
 	most := 0
 	for _, a := range counts {
 		if a.Count > most {
@@ -56,18 +55,17 @@ func (s *Store) tryInherit(q inheritRequest) (done bool) {
 		}
 	}
 	if most == 0 {
-		return inCluster
+		return len(counts) > 0
 	}
-	responses, _ := s.askOthers(q)
-	for _, a := range responses {
+	for _, a := range s.askOthers(q) {
 		s.applyEach(a.Bans, s.receive)
 		done = done || a.Store == q.Donor
 	}
 	return done
 }
 
-// askOthers returns the responses of the other nodes. inCluster is also true if they are too old to know the topic.
-func (s *Store) askOthers(q inheritRequest) (all []inheritResponse, inCluster bool) {
+// askOthers returns the responses of the other nodes.
+func (s *Store) askOthers(q inheritRequest) (all []inheritResponse) {
 	// A copy must not end later than its source, or a ban would grow with each node that inherits it.
 	began := time.Now()
 	for _, r := range s.topics.CallAll(s.ctx, inheritTopic, wire.Marshal(&q)) {
@@ -78,16 +76,11 @@ func (s *Store) askOthers(q inheritRequest) (all []inheritResponse, inCluster bo
 			}
 			all = append(all, a)
 		}
-		inCluster = inCluster || errors.Is(r.Err, fanout.ErrUnknownTopic)
 	}
-	return all, inCluster || len(all) > 0
+	return all
 }
 
-func (s *Store) serveInherit(_ context.Context, _ string, request []byte) ([]byte, error) {
-	var q inheritRequest
-	if err := wire.Unmarshal(request, &q); err != nil {
-		return nil, err
-	}
+func (s *Store) serveInherit(_ context.Context, q inheritRequest) (inheritResponse, error) {
 	a := inheritResponse{Store: s.id}
 	switch q.Donor {
 	case 0:
@@ -95,7 +88,7 @@ func (s *Store) serveInherit(_ context.Context, _ string, request []byte) ([]byt
 	case s.id:
 		a.Bans = s.inheritable(q)
 	}
-	return wire.Marshal(&a), nil
+	return a, nil
 }
 
 // inheritable returns the longest shared bans of a scope that fit into a response.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/internal/lib/lazymap"
+	"github.com/jatah-io/jatah/internal/lib/wire"
 )
 
 const (
@@ -63,6 +64,18 @@ type Reply struct {
 // ErrNoResponse and retry, so a Handler should be idempotent.
 type Handler func(ctx context.Context, from string, request []byte) ([]byte, error)
 
+// Typed returns a Handler whose request and response are structs, in the encoding of package wire.
+func Typed[Q, A any](serve func(context.Context, Q) (A, error)) Handler {
+	return func(ctx context.Context, _ string, request []byte) ([]byte, error) {
+		var q Q
+		if err := wire.Unmarshal(request, &q); err != nil {
+			return nil, fmt.Errorf("malformed request: %w", err)
+		}
+		a, err := serve(ctx, q)
+		return wire.Marshal(&a), err
+	}
+}
+
 // topic is a Handler and the semaphore that limits its concurrency.
 type topic struct {
 	handler Handler
@@ -86,7 +99,7 @@ func New(self string, leaving func() bool) *Topics {
 func (ts *Topics) Connect(c *cluster.Cluster) {
 	ts.cluster = c
 	lazymap.Store(&ts.byName, membersTopic, &topic{ts.serveMembers, make(chan struct{}, maxRelays)})
-	lazymap.Store(&ts.byName, relayTopic, &topic{ts.serveRelay, make(chan struct{}, maxRelays)})
+	lazymap.Store(&ts.byName, relayTopic, &topic{Typed(ts.serveRelay), make(chan struct{}, maxRelays)})
 }
 
 // Handle registers the handler for a topic, or removes it if f is nil. The name must be shorter than 255 bytes.
@@ -123,7 +136,7 @@ func (ts *Topics) CallStateful(ctx context.Context, topic string, request []byte
 
 // callEach fills in the replies that have no error yet.
 func (ts *Topics) callEach(ctx context.Context, replies []Reply, topic string, request []byte) []Reply {
-	ctx, cancel := withDefaultTimeout(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx, defaultTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for i := range replies {
@@ -139,11 +152,12 @@ func (ts *Topics) callEach(ctx context.Context, replies []Reply, topic string, r
 	return replies
 }
 
-func withDefaultTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+// WithDefaultTimeout is like [context.WithTimeout], but keeps any deadline that ctx has.
+func WithDefaultTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}
-	return context.WithTimeout(ctx, defaultTimeout)
+	return context.WithTimeout(ctx, timeout)
 }
 
 // sorted sorts replies by name, and returns them.

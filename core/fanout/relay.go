@@ -64,7 +64,7 @@ func (ts *Topics) CallRest(ctx context.Context, stateful []Reply, topic string, 
 	if ts.cluster == nil {
 		return nil
 	}
-	ctx, cancel := withDefaultTimeout(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx, defaultTimeout)
 	defer cancel()
 	q := &query{topics: ts, topic: topic, request: request, claimed: map[string]bool{}}
 	for _, r := range stateful {
@@ -183,22 +183,18 @@ func (ts *Topics) serveMembers(context.Context, string, []byte) ([]byte, error) 
 	return wire.Marshal(&a), nil
 }
 
-func (ts *Topics) serveRelay(ctx context.Context, _ string, request []byte) ([]byte, error) {
-	var q relayRequest
-	if err := wire.Unmarshal(request, &q); err != nil {
-		return nil, fmt.Errorf("malformed request: %w", err)
-	}
+func (ts *Topics) serveRelay(ctx context.Context, q relayRequest) (a relayResponse, _ error) {
 	topic, _, ok := decodeRequest(q.Request)
 	if !ok || topic == relayTopic || len(q.To) > relayBatch {
-		return nil, errors.New("the request is too large, or is a relay itself")
+		return a, errors.New("the request is too large, or is a relay itself")
 	}
 	ctx, cancel := context.WithTimeout(ctx, q.Timeout)
 	defer cancel()
-	a := relayResponse{Responses: make([][]byte, len(q.To))}
+	a.Responses = make([][]byte, len(q.To))
 	var wg sync.WaitGroup
 	for i, name := range q.To {
 		wg.Go(func() { a.Responses[i], _ = ts.cluster.Call(ctx, name, q.Request) }) // an error leaves it empty
 	}
 	wg.Wait()
-	return wire.Marshal(&a), nil
+	return a, nil
 }

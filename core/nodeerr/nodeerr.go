@@ -63,12 +63,6 @@ var ErrUnconfirmed = Explain(hybrid.ErrNoAnswer, "no server has confirmed the ch
 // ErrNotReady is wrapped by every error of jatah.Node.Ready.
 var ErrNotReady = errors.New("jatah: not ready")
 
-// ErrAwaitsBackups means that a node decides already, but is not ready until the backups are complete.
-var ErrAwaitsBackups = fmt.Errorf("%w", ErrNotReady)
-
-// Decides reports whether a node decides requests, given the result of its Ready.
-func Decides(ready error) bool { return ready == nil || errors.Is(ready, ErrAwaitsBackups) }
-
 // LimitError says which limit of a set was rejected.
 type LimitError struct {
 	Limit string // the name as it was given, even if it is not valid

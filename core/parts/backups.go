@@ -64,12 +64,12 @@ func (n *Node) awaitBackups(done <-chan struct{}) {
 // whyNotReplicated says what awaitBackups is waiting for.
 func (n *Node) whyNotReplicated() error {
 	if err := n.Cluster.View().LinkErr; err != nil {
-		return nodeerr.Explain(nodeerr.ErrAwaitsBackups, "waiting for backups: %w", err)
+		return nodeerr.Explain(nodeerr.ErrNotReady, "waiting for backups: %w", err)
 	}
 	if why := n.backupWait.Load(); why != nil {
-		return nodeerr.Explain(nodeerr.ErrAwaitsBackups, "waiting for backups: %w", *why)
+		return nodeerr.Explain(nodeerr.ErrNotReady, "waiting for backups: %w", *why)
 	}
-	return nodeerr.Explain(nodeerr.ErrAwaitsBackups, "waiting for backups")
+	return nodeerr.Explain(nodeerr.ErrNotReady, "waiting for backups")
 }
 
 // checkBackups returns nil if all members have complete backups in this node's membership view. It stops at the first

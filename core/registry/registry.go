@@ -21,6 +21,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jatah-io/jatah/core/fanout"
 	"github.com/jatah-io/jatah/core/inspector"
 	"github.com/jatah-io/jatah/core/internal/sources"
 	"github.com/jatah-io/jatah/core/parts"
@@ -79,7 +80,7 @@ func New(n *parts.Node, i *inspector.Inspector, maxMemory int64, done <-chan str
 	r.waitLeft <- maxAdoptionWait
 	r.register = replicated.New(r.registerChanged)
 	r.register.Combine = combineEntries
-	n.Topics.Handle(swapTopic, r.serveSwap)
+	n.Topics.Handle(swapTopic, fanout.Typed(r.serveSwap))
 	return r
 }
 

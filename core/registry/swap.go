@@ -110,24 +110,19 @@ func (r *Registry) prepareSwap(q *swapRequest, old, next *spec.Spec) (err error)
 }
 
 // serveSwap makes a change for CompareAndPublish, and tells the members before it responds.
-func (r *Registry) serveSwap(ctx context.Context, _ string, request []byte) ([]byte, error) {
-	var q swapRequest
-	if err := wire.Unmarshal(request, &q); err != nil {
-		return nil, err
-	}
+func (r *Registry) serveSwap(ctx context.Context, q swapRequest) (swapResponse, error) {
 	if !r.parts.Joined() || r.inspector.Info().Leader != r.parts.Name {
-		return nil, errors.New("it is not the leader now")
+		return swapResponse{}, errors.New("it is not the leader now")
 	}
 	err := r.change(func() error { return r.swap(audit.WithActor(ctx, q.Actor), q) })
 	if err == nil {
 		r.announce(ctx, q.Name, []string{q.Name})
-		return wire.Marshal(&swapResponse{}), nil
 	}
 	class := slices.IndexFunc(swapErrors, func(class error) bool { return errors.Is(err, class) })
 	if class < 0 {
-		return nil, err
+		return swapResponse{}, err
 	}
-	return wire.Marshal(&swapResponse{Class: class + 1, Text: errtext.Message(err)}), nil
+	return swapResponse{Class: class + 1, Text: errtext.Message(err)}, nil
 }
 
 func (r *Registry) swap(ctx context.Context, q swapRequest) error {

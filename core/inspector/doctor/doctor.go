@@ -57,11 +57,8 @@ func (ch *Checker) Doctor(ctx context.Context) (inspect.Diagnosis, error) {
 	if ch.parts.Leaving.Load() {
 		return inspect.Diagnosis{}, hybrid.ErrClosed
 	}
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, doctorTimeout)
-		defer cancel()
-	}
+	ctx, cancel := fanout.WithDefaultTimeout(ctx, doctorTimeout)
+	defer cancel()
 	w := review{self: ch.parts.Name, expect: ch.parts.Expect, specs: ch.parts.Engine.Specs()}
 	var wg sync.WaitGroup
 	wg.Go(func() { w.reports, w.missing = ch.fetchReports(ctx) })
@@ -132,11 +129,7 @@ func (ch *Checker) handleDoctor(ctx context.Context, _ string, _ []byte) ([]byte
 	now := time.Now()
 	c.Wall = now.UnixNano()
 	c.Took = now.Sub(begin)
-	b, err := json.Marshal(c)
-	if err != nil {
-		return nil, fmt.Errorf("jatah: doctor: %w", err)
-	}
-	return b, nil
+	return json.Marshal(c)
 }
 
 // readReport decodes a response of handleDoctor. It ignores the fields of later versions.

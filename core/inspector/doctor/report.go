@@ -11,7 +11,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -20,6 +19,7 @@ import (
 	"github.com/jatah-io/jatah/core/inspector/members"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
+	"github.com/jatah-io/jatah/internal/lib/parallel"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -187,19 +187,10 @@ func (ch *Checker) probeLinks(ctx context.Context, v *cluster.View) []link {
 				Received: ch.parts.Cluster.PacketsFrom(m.Name)})
 		}
 	}
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, maxLinkChecks)
-	for i := range links {
-		wg.Go(func() {
-			slots <- struct{}{}
-			defer func() { <-slots }()
-			l := &links[i]
-			var err error
-			l.Reach, err = ch.parts.Cluster.CheckLink(ctx, l.To)
-			l.gone = err != nil
-		})
-	}
-	wg.Wait()
+	parallel.All(maxLinkChecks, len(links), func(i int) {
+		reach, err := ch.parts.Cluster.CheckLink(ctx, links[i].To)
+		links[i].Reach, links[i].gone = reach, err != nil
+	})
 	links = slices.DeleteFunc(links, func(l link) bool { return l.gone })
 	unresponsive := map[string]time.Duration{}
 	for _, m := range ch.members.Info().Members {

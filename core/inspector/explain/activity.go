@@ -3,7 +3,6 @@ package explain
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -76,11 +75,7 @@ func bestSuggestions(all []inspect.Suggestion, limit string) []inspect.Suggestio
 }
 
 // handleActivity searches this node's denial history and top keys.
-func (x *Explainer) handleActivity(_ context.Context, _ string, request []byte) ([]byte, error) {
-	var q activityRequest
-	if err := wire.Unmarshal(request, &q); err != nil {
-		return nil, fmt.Errorf("malformed request: %w", err)
-	}
+func (x *Explainer) handleActivity(_ context.Context, q activityRequest) (keyActivity, error) {
 	var texts [][]string
 	for _, key := range q.Keys {
 		texts = append(texts, lowerParts(key))
@@ -120,7 +115,7 @@ func (x *Explainer) handleActivity(_ context.Context, _ string, request []byte) 
 		}
 	}
 	a.Similar = bestSuggestions(a.Similar, q.Limit)
-	return wire.Marshal(&a), nil
+	return a, nil
 }
 
 // lowerParts returns the parts of a key or a prefix in lower case.

@@ -137,11 +137,7 @@ func (m *denialHistory) completeSince(limit string) time.Time {
 }
 
 // handleDenials sends the denials of the key itself, and the latest ones of keys that contain it.
-func (x *Explainer) handleDenials(_ context.Context, _ string, request []byte) ([]byte, error) {
-	var q inspect.ExplainQuery
-	if err := wire.Unmarshal(request, &q); err != nil {
-		return nil, fmt.Errorf("malformed request: %w", err)
-	}
+func (x *Explainer) handleDenials(_ context.Context, q inspect.ExplainQuery) (denialsResponse, error) {
 	matches := KeyMatcher(q)
 	var a denialsResponse
 	a.Denials, a.Gaps, a.Since = x.parts.Engine.Denials(func(r *hybrid.Denials) bool {
@@ -166,7 +162,7 @@ func (x *Explainer) handleDenials(_ context.Context, _ string, request []byte) (
 		latest := slices.MaxFunc(a.Gaps, func(a, b hybrid.DenialGap) int { return cmp.Compare(a.Until, b.Until) })
 		a.Gaps = []hybrid.DenialGap{{Until: latest.Until}}
 	}
-	return wire.Marshal(&a), nil
+	return a, nil
 }
 
 // adoptRequest has either a part of a leaving member's history, or the notice that all parts were adopted.

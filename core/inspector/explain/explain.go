@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/core/fanout"
 	"github.com/jatah-io/jatah/core/inspector/display"
 	"github.com/jatah-io/jatah/core/inspector/keylist"
 	"github.com/jatah-io/jatah/core/inspector/members"
@@ -30,6 +31,7 @@ import (
 	"github.com/jatah-io/jatah/internal/lib/cidr"
 	"github.com/jatah-io/jatah/internal/lib/keys"
 	"github.com/jatah-io/jatah/internal/lib/keyscan"
+	"github.com/jatah-io/jatah/internal/lib/parallel"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -57,9 +59,9 @@ type Explainer struct {
 // New creates the explainer of a node, and serves the requests of other members for the node's history of denials.
 func New(c *parts.Node, m *members.Directory, s *keylist.Scanner, o *overrides.Lister) *Explainer {
 	x := &Explainer{parts: c, members: m, scanner: s, overrides: o}
-	c.Topics.Handle(denialsTopic, x.handleDenials)
+	c.Topics.Handle(denialsTopic, fanout.Typed(x.handleDenials))
 	c.Topics.Handle(adoptTopic, x.adoptDenials)
-	c.Topics.Handle(activityTopic, x.handleActivity)
+	c.Topics.Handle(activityTopic, fanout.Typed(x.handleActivity))
 	c.Topics.Handle(widthsTopic, x.handleWidths)
 	return x
 }
@@ -297,16 +299,7 @@ func (s *search) probeAll(ctx context.Context) []*probe {
 	probes := slices.Collect(maps.Values(s.found))
 	// Speculative probes go last, so that the others finish if time runs out.
 	slices.SortFunc(probes, func(a, b *probe) int { return display.TrueFirst(!a.speculative, !b.speculative) })
-	running := make(chan struct{}, maxProbes)
-	var wg sync.WaitGroup
-	for _, k := range probes {
-		running <- struct{}{}
-		wg.Go(func() {
-			k.run(ctx, s.explainer)
-			<-running
-		})
-	}
-	wg.Wait()
+	parallel.All(maxProbes, len(probes), func(i int) { probes[i].run(ctx, s.explainer) })
 
 	probes = slices.DeleteFunc(probes, (*probe).foundNothing)
 	slices.SortFunc(probes, compareProbes)

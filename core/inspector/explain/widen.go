@@ -25,7 +25,7 @@ func (x *Explainer) WidenBlocks(ctx context.Context, limit string, all []spec.Ov
 		return all
 	}
 	all = slices.Clone(all)
-	_ = parallel.Each(context.WithoutCancel(ctx), widenWorkers, len(all), func(_ context.Context, i int) error {
+	parallel.All(widenWorkers, len(all), func(i int) {
 		o := &all[i]
 		if blocksOneIPv6Address(*o) && whyUnmatched(widths, o.Key) != "" && !x.probe(ctx, limit, o.Key).InUse {
 			client := widths.Counted(cidr.Parse(o.Key).Addr())
@@ -33,7 +33,6 @@ func (x *Explainer) WidenBlocks(ctx context.Context, limit string, all []spec.Ov
 				o.Key = client.Addr().String()
 			}
 		}
-		return nil
 	})
 	return all
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/core/fanout"
 	"github.com/jatah-io/jatah/core/inspector/display"
 	"github.com/jatah-io/jatah/core/inspector/members"
 	"github.com/jatah-io/jatah/core/nodeerr"
@@ -104,11 +105,8 @@ func (sc *Scanner) specOf(limit string) (def *spec.Spec, known bool) {
 
 // scanWhole retries ScanAll until the owners of all partitions have responded.
 func (sc *Scanner) scanWhole(ctx context.Context, q ScanRequest) (ClusterScan, error) {
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, keysTimeout)
-		defer cancel()
-	}
+	ctx, cancel := fanout.WithDefaultTimeout(ctx, keysTimeout)
+	defer cancel()
 	timeout := roundTimeout
 	if q.Above > 0 { // the owners decode every record, and another round would start over
 		timeout = keysTimeout

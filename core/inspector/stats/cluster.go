@@ -49,12 +49,7 @@ func (col *Collector) ClusterStats(ctx context.Context) (ClusterStats, error) {
 	}
 	var c ClusterStats
 	for _, r := range col.parts.Topics.CallAll(ctx, statsTopic, nil) {
-		var s NodeStats
-		err := r.Err
-		if err == nil {
-			s, err = readStats(r.Node, r.Body)
-		}
-		if err == nil {
+		if s, err := readStats(r.Node, r.Body); r.Err == nil && err == nil {
 			c.Nodes = append(c.Nodes, s)
 		} else {
 			c.Missing = append(c.Missing, r.Node)

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/jatah-io/jatah/core/fanout"
 	"github.com/jatah-io/jatah/core/inspector/members"
 	"github.com/jatah-io/jatah/core/parts"
 	"github.com/jatah-io/jatah/hybrid"
@@ -21,7 +22,7 @@ type Collector struct {
 func New(c *parts.Node) *Collector {
 	col := &Collector{parts: c}
 	c.Topics.Handle(statsTopic, col.handleStats)
-	c.Topics.Handle(topTopic, col.handleTop)
+	c.Topics.Handle(topTopic, fanout.Typed(col.handleTop))
 	return col
 }
 

@@ -103,11 +103,7 @@ func mergeTop(name string, used, returned, denied []topk.Summary, count int) ins
 }
 
 // handleTop sends this node's top keys.
-func (col *Collector) handleTop(_ context.Context, _ string, request []byte) ([]byte, error) {
-	var q topRequest
-	if err := wire.Unmarshal(request, &q); err != nil {
-		return nil, fmt.Errorf("malformed request: %w", err)
-	}
+func (col *Collector) handleTop(_ context.Context, q topRequest) (topResponse, error) {
 	isOther := func(name string) bool { return q.Limit != "" && name != q.Limit }
 	names := slices.DeleteFunc(col.parts.Engine.Names(), isOther)
 	slices.Sort(names)
@@ -134,7 +130,7 @@ func (col *Collector) handleTop(_ context.Context, _ string, request []byte) ([]
 		}
 		a.Limits = append(a.Limits, top)
 	}
-	return wire.Marshal(&a), nil
+	return a, nil
 }
 
 const (

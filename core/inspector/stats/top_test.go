@@ -83,7 +83,7 @@ func TestTopAnswersAreBounded(t *testing.T) {
 	ask := func(limit string) topResponse {
 		t.Helper()
 		q := wire.Marshal(&topRequest{limit})
-		b, err := col.handleTop(context.Background(), "n2", q)
+		b, err := fanout.Typed(col.handleTop)(context.Background(), "n2", q)
 		if err != nil || len(b) > fanout.MaxResponse {
 			t.Fatalf("%d bytes, %v", len(b), err)
 		}
@@ -111,7 +111,7 @@ func TestTopAnswersAreBounded(t *testing.T) {
 	if a := ask(""); len(a.Limits) < 2000 {
 		t.Errorf("only %d limits", len(a.Limits))
 	}
-	if _, err := col.handleTop(context.Background(), "n2", []byte{0xc1}); err == nil {
+	if _, err := fanout.Typed(col.handleTop)(context.Background(), "n2", []byte{0xc1}); err == nil {
 		t.Error("a question that cannot be read was answered")
 	}
 }

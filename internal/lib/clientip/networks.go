@@ -110,12 +110,7 @@ func NewNetworks(list []netip.Prefix) (Networks, error) {
 		all = append(all, p)
 	}
 	// Networks are disjoint or one holds the other; the larger one sorts first.
-	slices.SortFunc(all, func(a, b netip.Prefix) int {
-		if c := a.Addr().Compare(b.Addr()); c != 0 {
-			return c
-		}
-		return a.Bits() - b.Bits()
-	})
+	slices.SortFunc(all, netip.Prefix.Compare)
 	var set Networks
 	for _, p := range all {
 		if n := len(set); n == 0 || !set[n-1].Overlaps(p) {

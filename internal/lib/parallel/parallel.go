@@ -7,6 +7,14 @@ import (
 	"sync/atomic"
 )
 
+// All is [Each] for calls that cannot fail, and that must all be made.
+func All(workers, n int, do func(i int)) {
+	_ = Each(context.Background(), workers, n, func(_ context.Context, i int) error {
+		do(i)
+		return nil
+	})
+}
+
 // Each calls do for the indexes 0 to n-1, with at most workers calls at a time, and returns when none is running. The
 // first error cancels the context of the other calls, and no more begin. Each returns that error, or the cause of ctx
 // if ctx has ended before all calls were made.

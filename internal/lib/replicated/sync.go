@@ -145,19 +145,12 @@ func (r *Register) fetchPage(ctx context.Context, d Diff, after string) (last st
 	if len(query.Shards) == 0 {
 		return "", nil
 	}
-	got, ok := requestPage(ctx, d.from, query)
-	if !ok {
+	var got page
+	resp, err := d.from.Page(ctx, wire.Marshal(&query))
+	if err != nil || wire.Unmarshal(resp, &got) != nil {
 		return "", nil
 	}
 	return got.Last, r.Apply(got.Records)
-}
-
-func requestPage(ctx context.Context, from Remote, query pageQuery) (got page, ok bool) {
-	resp, err := from.Page(ctx, wire.Marshal(&query))
-	if err == nil {
-		err = wire.Unmarshal(resp, &got)
-	}
-	return got, err == nil
 }
 
 // ServePage responds to the Fetch of another node.

@@ -22,7 +22,6 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/core"
-	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -175,4 +174,4 @@ func WaitDecides(ctx context.Context, n *jatah.Node) error {
 }
 
 // Decides reports whether a node is ready, or waits only for backups.
-func Decides(n *jatah.Node) bool { return nodeerr.Decides(n.Ready()) }
+func Decides(n *jatah.Node) bool { return n.Ready() == nil || Internal(n).Parts().CanDecide() == nil }
