@@ -19,6 +19,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/lib/proc"
+	"github.com/jatah-io/jatah/test/kit/launch"
 	"github.com/jatah-io/jatah/test/kit/proctest"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
@@ -39,10 +40,10 @@ func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {
 			})
 			awaitState(t, peer, name, inspect.Alive)
 
-			check(t, p.WaitReady(t.Context(), proc.TCPReady(addrs[0])))
+			check(t, p.WaitReady(t.Context(), launch.TCPReady(addrs[0])))
 			finish := beginRequest(t, addrs[0], "name=ada")
 			check(t, p.Signal(signal))
-			await(t, "the port is closed", func() bool { return proc.TCPReady(addrs[0])(t.Context()) != nil })
+			await(t, "the port is closed", func() bool { return launch.TCPReady(addrs[0])(t.Context()) != nil })
 			awaitState(t, peer, name, inspect.Alive) // The running request still needs the node.
 			want := http.StatusOK
 			if got := finish(); got != want {

@@ -105,7 +105,7 @@ func (s *service) startWithRedis(ctx context.Context, env ...string) error {
 		fmt.Sprint("STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT=", s.allOrNone),
 		fmt.Sprint("LIMIT_RESPONSE_HEADERS_ENABLED=", s.headers))
 	program := filepath.Join(s.programs, "service_cmd")
-	if err := s.Add(ctx, proc.Spec{Program: program, Env: env, Dir: s.dir, Ready: proc.TCPReady(free[0])}); err != nil {
+	if err := s.Add(ctx, proc.Spec{Program: program, Env: env, Dir: s.dir, Ready: launch.TCPReady(free[0])}); err != nil {
 		return err
 	}
 	return s.connect(free[0])

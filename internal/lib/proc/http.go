@@ -2,7 +2,6 @@ package proc
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -10,8 +9,8 @@ import (
 	"strings"
 )
 
-// get returns the body of a URL. Any status but 200 is an error.
-func get(ctx context.Context, url string) ([]byte, error) {
+// Get returns the body of a URL. Any status but 200 is an error.
+func Get(ctx context.Context, url string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, err
@@ -30,23 +29,14 @@ func get(ctx context.Context, url string) ([]byte, error) {
 // HTTPReady is a Spec.Ready for a server that answers a GET of the URL with 200.
 func HTTPReady(url string) func(context.Context) error {
 	return func(ctx context.Context) error {
-		_, err := get(ctx, url)
+		_, err := Get(ctx, url)
 		return err
 	}
-}
-
-// GetJSON decodes the body of a URL into v.
-func GetJSON(ctx context.Context, url string, v any) error {
-	body, err := get(ctx, url)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(body, v)
 }
 
 // Metric returns the sum of all series of a Prometheus metric that the server at addr exports.
 func Metric(ctx context.Context, addr, name string) (sum float64, err error) {
-	page, err := get(ctx, "http://"+addr+"/metrics")
+	page, err := Get(ctx, "http://"+addr+"/metrics")
 	if err != nil {
 		return 0, err
 	}

@@ -1,7 +1,6 @@
 package proc
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -40,15 +39,4 @@ func Addresses(n int) ([]string, error) {
 		return nil, fmt.Errorf("proc: no free ports on 127.0.0.1: %w", failed)
 	}
 	return out, nil
-}
-
-// TCPReady is a Spec.Ready for a server that accepts connections at the address.
-func TCPReady(address string) func(context.Context) error {
-	return func(ctx context.Context) error {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
-		if err != nil {
-			return err
-		}
-		return conn.Close()
-	}
 }

@@ -29,7 +29,7 @@ type Spec struct {
 	Ready func(context.Context) error
 }
 
-// Process is a running server. Use Start. CPU and PID may be called from any goroutine, Stop from one.
+// Process is a running server. Use Start. PID may be called from any goroutine, Stop from one.
 type Process struct {
 	name, log string
 	cmd       *exec.Cmd
@@ -160,35 +160,4 @@ func (p *Process) Log() string {
 func (p *Process) logTail() string {
 	text := p.Log()
 	return text[max(0, len(text)-4096):]
-}
-
-// CPU is the processor time that all threads of the process have used so far. It needs Linux.
-func (p *Process) CPU() (time.Duration, error) {
-	used, err := cpuTime(p.PID())
-	if err != nil {
-		return 0, fmt.Errorf("proc: processor time of %s: %w", p.name, err)
-	}
-	return used, nil
-}
-
-// Resident is the resident memory of the process in bytes. It needs Linux.
-func (p *Process) Resident() (int64, error) {
-	var size, resident int64
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", p.PID()))
-	if err == nil {
-		_, err = fmt.Sscan(string(text), &size, &resident)
-	}
-	if err != nil {
-		return 0, fmt.Errorf("proc: memory of %s: %w", p.name, err)
-	}
-	return resident * int64(os.Getpagesize()), nil
-}
-
-// StopAll stops processes one after the other, the last first.
-func StopAll(ps []*Process) error {
-	var errs []error
-	for i := len(ps) - 1; i >= 0; i-- {
-		errs = append(errs, ps[i].Stop())
-	}
-	return errors.Join(errs...)
 }

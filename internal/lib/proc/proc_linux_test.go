@@ -11,7 +11,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/jatah-io/jatah/test/kit/expect"
 )
@@ -39,9 +38,6 @@ func TestStopEndsTheProcess(t *testing.T) {
 	}
 	if err := syscall.Kill(p.PID(), 0); err != nil {
 		t.Fatalf("process %d does not run: %v", p.PID(), err)
-	}
-	if cpu, err := p.CPU(); err != nil || cpu > time.Second {
-		t.Errorf("processor time %v, %v", cpu, err)
 	}
 	if err := p.Stop(); err != nil {
 		t.Error(err)
@@ -100,18 +96,4 @@ func TestAddressesDiffer(t *testing.T) {
 		seen[a] = true
 	}
 	expect.Equal(t, "different addresses", len(seen), 50)
-}
-
-func TestCPUTimeAgreesWithGetrusage(t *testing.T) {
-	own := func() time.Duration {
-		var u syscall.Rusage
-		expect.Is(t, "getrusage", syscall.Getrusage(syscall.RUSAGE_SELF, &u), nil)
-		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-	}
-	const rounding = 2 * time.Microsecond // getrusage truncates both of its times
-	before := own()
-	got, err := cpuTime(os.Getpid())
-	if after := own() + rounding; err != nil || got < before || got > after {
-		t.Errorf("got %v, %v; want %v to %v", got, err, before, after)
-	}
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/lib/envelope"
 )
 
 // A caller sends requests for one key, one at a time and to each node in turn. It does not catch up after a delay, so a
@@ -20,7 +19,7 @@ type caller struct {
 
 // A record is one request and its outcome.
 type record struct {
-	envelope.Admission
+	Sent, Done time.Duration // since the cluster's epoch
 	client.Decision
 }
 

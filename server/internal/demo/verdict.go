@@ -1,10 +1,10 @@
 package demo
 
 import (
+	"cmp"
 	"fmt"
 	"io"
-
-	"github.com/jatah-io/jatah/internal/lib/envelope"
+	"slices"
 )
 
 // A tally counts requests by outcome.
@@ -91,13 +91,8 @@ func (v *verdict) served(label string, t tally) {
 // limited checks all requests of one key of the limit api. The key may exceed its limit by bound, and by a burst and an
 // allowance for each stall.
 func (v *verdict) limited(records []record, bound int) {
-	var admissions []envelope.Admission
-	for _, r := range records {
-		if r.OK {
-			admissions = append(admissions, r.Admission)
-		}
-	}
-	over := int(max(envelope.Worst(admissions, apiRate, apiBurst).Tokens, 0) + 1e-6)
+	admissions := slices.DeleteFunc(slices.Clone(records), func(r record) bool { return !r.OK })
+	over := int(overAdmission(admissions, apiRate, apiBurst) + 1e-6)
 	widened := v.faults * (apiBurst + apiAllowance)
 	text := fmt.Sprintf("%d (bound: %d)", over, bound)
 	if widened > 0 {
@@ -105,6 +100,25 @@ func (v *verdict) limited(records []record, bound int) {
 	}
 	v.show("abuser so far", "%d of %d allowed", len(admissions), len(records))
 	v.check(over <= bound+widened, "over-admission", "%s", text)
+}
+
+// overAdmission returns the most tokens that any interval of length t has admitted beyond burst + rate*t, or 0. It
+// sorts the admissions.
+//
+// A decision happens at an unknown time between the request and its response, so an admission counts toward an interval
+// only if both lie within it. The result is therefore real, however slow the responses were.
+func overAdmission(admissions []record, rate, burst float64) (worst float64) {
+	slices.SortFunc(admissions, func(a, b record) int { return cmp.Compare(a.Done, b.Done) })
+	for _, first := range admissions {
+		tokens := 0.0
+		for _, last := range admissions {
+			if last.Sent >= first.Sent {
+				tokens++
+				worst = max(worst, tokens-burst-rate*(last.Done-first.Sent).Seconds())
+			}
+		}
+	}
+	return worst
 }
 
 // exact checks a daily quota that was used up, partly during the restart and partly after it. A stall may admit one

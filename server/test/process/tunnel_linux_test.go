@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/lib/envelope"
+	"github.com/jatah-io/jatah/test/kit/envelope"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/proctest"
 )

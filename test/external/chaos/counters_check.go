@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/lib/envelope"
+	"github.com/jatah-io/jatah/test/kit/envelope"
 )
 
 // afterEffects is how long after an event a call that has failed may still count.

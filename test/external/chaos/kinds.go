@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/lib/envelope"
+	"github.com/jatah-io/jatah/test/kit/envelope"
 )
 
 // Kind is a type of fault.

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/lib/proc"
+	"github.com/jatah-io/jatah/test/kit/launch"
 	"github.com/jatah-io/jatah/test/kit/proctest"
 )
 
@@ -64,7 +65,7 @@ func (r relay) run(t *testing.T, nodes []string) ([]string, *proc.Process) {
 		config += fmt.Sprintf(r.node, ports[i], node)
 	}
 	here := strings.NewReplacer("DIR", dir, "FILE", proctest.WriteFile(t, dir, "proxy.conf", config+r.tail))
-	spec := proc.Spec{Program: program, Ready: proc.TCPReady(ports[len(ports)-1])}
+	spec := proc.Spec{Program: program, Ready: launch.TCPReady(ports[len(ports)-1])}
 	for _, arg := range r.args {
 		spec.Args = append(spec.Args, here.Replace(arg))
 	}

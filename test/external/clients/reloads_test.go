@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/proc"
+	"github.com/jatah-io/jatah/test/kit/launch"
 	"github.com/jatah-io/jatah/test/kit/proctest"
 )
 
@@ -27,7 +28,7 @@ func caddyReloads(s *scene) {
 "routes":[{"handle":[{"handler":"reverse_proxy","upstreams":[{"dial":%q}]}]}]}}}}}`,
 		ports[0], dir, ports[1], s.slowLink())
 	args := []string{"run", "--config", proctest.WriteFile(s.T, dir, "caddy.json", config)}
-	proctest.Start(s.T, proc.Spec{Program: "caddy", Args: args, Ready: proc.TCPReady(ports[1])})
+	proctest.Start(s.T, proc.Spec{Program: "caddy", Args: args, Ready: launch.TCPReady(ports[1])})
 	s.takeThroughReloads(ports[1], func() {
 		r, err := http.NewRequestWithContext(s.Context(), http.MethodPost, "http://"+ports[0]+"/load",
 			strings.NewReader(config))

@@ -9,8 +9,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/lib/clock"
-	"github.com/jatah-io/jatah/internal/lib/envelope"
 	"github.com/jatah-io/jatah/test/kit/checker"
+	"github.com/jatah-io/jatah/test/kit/envelope"
 	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )

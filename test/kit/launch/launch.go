@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/proc"
 )
@@ -33,7 +32,7 @@ func Build(ctx context.Context, module, pkg, dir string, flags ...string) (strin
 func RedisSpec(dir, address string, args ...string) proc.Spec {
 	host, port, _ := net.SplitHostPort(address)
 	args = append([]string{"--bind", host, "--port", port, "--save", "", "--dir", dir}, args...)
-	return proc.Spec{Program: "redis-server", Args: args, Dir: dir, Ready: proc.TCPReady(address)}
+	return proc.Spec{Program: "redis-server", Args: args, Dir: dir, Ready: TCPReady(address)}
 }
 
 // Cluster is a set of processes, and is not safe for concurrent use. [Start] makes one of Jatah's nodes. For other
@@ -114,18 +113,11 @@ func (c *Cluster) Settle(ctx context.Context) error {
 }
 
 // Stop shuts the processes down, the last first. It fails if one had already ended.
-func (c *Cluster) Stop() error { return proc.StopAll(c.Procs) }
-
-// CPU returns the processor time that the processes have used so far, together.
-func CPU(procs []*proc.Process) (sum time.Duration, err error) {
-	for _, p := range procs {
-		used, err := p.CPU()
-		if err != nil {
-			return 0, err
-		}
-		sum += used
+func (c *Cluster) Stop() (err error) {
+	for _, p := range slices.Backward(c.Procs) {
+		err = errors.Join(err, p.Stop())
 	}
-	return sum, nil
+	return err
 }
 
 // view is a part of the response of GET /v1/cluster.
@@ -140,7 +132,7 @@ func (c *Cluster) wait(ctx context.Context, i int, condition func(view) bool) er
 	url := "http://" + c.HTTP[i]
 	return c.Procs[i].WaitReady(ctx, func(ctx context.Context) error {
 		var v view
-		err := errors.Join(proc.HTTPReady(url+"/readyz")(ctx), proc.GetJSON(ctx, url+"/v1/cluster", &v))
+		err := errors.Join(proc.HTTPReady(url+"/readyz")(ctx), GetJSON(ctx, url+"/v1/cluster", &v))
 		if err == nil && !condition(v) {
 			return fmt.Errorf("its view is %+v", v)
 		}
