@@ -25,7 +25,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/lib/proc"
 	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/launch"
+	launchkit "github.com/jatah-io/jatah/test/kit/launch"
 	"github.com/jatah-io/jatah/test/kit/proctest"
 )
 
@@ -122,7 +122,7 @@ func (g *testedGateway) start(t *testing.T, answerSeconds int) {
 	own := []string{"PORT=" + port, fmt.Sprint("ANSWER_SECONDS=", answerSeconds),
 		"CUSTOMERS=" + filepath.Join(g.dir, "customers.json")}
 	g.process = proctest.Start(t, proc.Spec{
-		Program: g.command[0], Args: g.command[1:], Env: slices.Concat(g.env, own), Ready: launch.TCPReady(g.addr),
+		Program: g.command[0], Args: g.command[1:], Env: slices.Concat(g.env, own), Ready: launchkit.TCPReady(g.addr),
 	})
 }
 
@@ -297,7 +297,7 @@ func (g *testedGateway) beginStop(t *testing.T) {
 	if err := g.process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	wait(t, "the gateway closing its port", func() bool { return launch.TCPReady(g.addr)(t.Context()) != nil })
+	wait(t, "the gateway closing its port", func() bool { return launchkit.TCPReady(g.addr)(t.Context()) != nil })
 }
 
 // wantNoLaterCorrections waits for the end of the gateway, and checks each customer's usage once more. wantSpent alone

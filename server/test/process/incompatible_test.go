@@ -14,7 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/lib/proc"
 	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/launch"
+	launchkit "github.com/jatah-io/jatah/test/kit/launch"
 	"github.com/jatah-io/jatah/test/kit/proctest"
 	"github.com/jatah-io/jatah/test/kit/substr"
 )
@@ -51,7 +51,7 @@ func TestARolloutAcrossIncompatibleVersionsCostsOnlyTheCounts(t *testing.T) {
 	replicas := make([]*proc.Process, len(binds))
 	start := func(i int, program string) {
 		_, port, _ := net.SplitHostPort(ports[i])
-		replicas[i] = proctest.Start(t, proc.Spec{Program: program, Ready: launch.TCPReady(ports[i]), Env: []string{
+		replicas[i] = proctest.Start(t, proc.Spec{Program: program, Ready: launchkit.TCPReady(ports[i]), Env: []string{
 			"PORT=" + port, "JATAH_NODE=web-" + port, "JATAH_CLUSTER_GRACE=1h",
 			"JATAH_CLUSTER_BIND=" + binds[i], "JATAH_CLUSTER_JOIN=" + strings.Join(binds, ","),
 		}})
@@ -112,7 +112,7 @@ func TestABuildWithUnreadableMetadataIsRecognized(t *testing.T) {
 	startPeer := func(program, bind, seed string) (p *proc.Process, address string) {
 		address = proctest.Addresses(t, 1)[0]
 		_, port, _ := net.SplitHostPort(address)
-		return proctest.Start(t, proc.Spec{Program: program, Ready: launch.TCPReady(address), Env: []string{
+		return proctest.Start(t, proc.Spec{Program: program, Ready: launchkit.TCPReady(address), Env: []string{
 			"PORT=" + port, "JATAH_NODE=web-" + port, "JATAH_CLUSTER_BIND=" + bind, "JATAH_CLUSTER_JOIN=" + seed,
 		}}), address
 	}

@@ -17,7 +17,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/lib/proc"
 	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/launch"
+	launchkit "github.com/jatah-io/jatah/test/kit/launch"
 	"github.com/jatah-io/jatah/test/kit/proctest"
 )
 
@@ -112,7 +112,7 @@ func (r *exampleReplica) admitted() int {
 			Admitted int
 		}
 	}
-	_ = launch.GetJSON(context.Background(), "http://"+r.admin+"/v1/rules", &stats)
+	_ = launchkit.GetJSON(context.Background(), "http://"+r.admin+"/v1/rules", &stats)
 	for _, rule := range stats.Rules {
 		if rule.Rule == "visitors" {
 			return rule.Admitted

@@ -12,7 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/lib/proc"
 	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/launch"
+	launchkit "github.com/jatah-io/jatah/test/kit/launch"
 	"github.com/jatah-io/jatah/test/kit/proctest"
 	"github.com/jatah-io/jatah/test/kit/scale"
 )
@@ -25,7 +25,7 @@ func TestTheExampleServiceFinishesRequestsButDoesNotWaitForever(t *testing.T) {
 	program := buildProgram(t, "examples/service")
 	_, port, _ := net.SplitHostPort(proctest.Addresses(t, 1)[0])
 	addr := "127.0.0.1:" + port
-	service := proctest.Start(t, proc.Spec{Program: program, Env: []string{"PORT=" + port}, Ready: launch.TCPReady(addr)})
+	service := proctest.Start(t, proc.Spec{Program: program, Env: []string{"PORT=" + port}, Ready: launchkit.TCPReady(addr)})
 
 	const halfAnUpload = "POST / HTTP/1.1\r\nHost: shop\r\nContent-Length: 2\r\n\r\na"
 	slow := sendRaw(t, addr, halfAnUpload)
@@ -35,7 +35,7 @@ func TestTheExampleServiceFinishesRequestsButDoesNotWaitForever(t *testing.T) {
 	}
 
 	expect.Is(t, "signal", service.Signal(syscall.SIGTERM), nil)
-	for launch.TCPReady(addr)(t.Context()) == nil {
+	for launchkit.TCPReady(addr)(t.Context()) == nil {
 		time.Sleep(10 * time.Millisecond)
 	}
 	io.WriteString(slow, "b")
