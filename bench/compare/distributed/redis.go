@@ -8,6 +8,7 @@ import (
 
 	"github.com/go-redis/redis_rate/v10"
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/rueidis"
 
 	"github.com/jatah-io/jatah/bench/compare/internal/servers"
 	"github.com/jatah-io/jatah/bench/compare/report"
@@ -44,6 +45,20 @@ func redisTargets(ctx context.Context, o report.Options, all *cleanup) ([]target
 			keys: keys, take: window, procs: g.Procs,
 		},
 	}, err
+}
+
+func dialRueidis(addr string) (rueidis.Client, error) {
+	return rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{addr}, DisableCache: true})
+}
+
+// increx counts each key in a fixed window, with Redis's own command.
+func increx(db rueidis.Client, limit redis_rate.Limit) takeFunc {
+	seconds := strconv.Itoa(int(limit.Period.Seconds()))
+	return func(ctx context.Context, key string) (bool, error) {
+		count := db.B().Arbitrary("INCREX").Keys(key).Args("EX", seconds, "ENX").Build()
+		reply, err := db.Do(ctx, count).AsIntSlice()
+		return err == nil && reply[0] <= int64(limit.Rate), err
+	}
 }
 
 // dialRedisRate makes the store run the script of redis_rate for each key, in one pipeline.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -12,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -78,10 +76,10 @@ type remotePeers struct {
 	web          *http.Client
 }
 
-func startRemotePeers(ctx context.Context, dir string, all *cleanup) (p *remotePeers, err error) {
+func startRemotePeers(ctx context.Context, dir string, n int, all *cleanup) (p *remotePeers, err error) {
 	const timeout = 10 * time.Second
 	p = &remotePeers{web: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: remoteCallers}}}
-	if p.redis, err = servers.Redis(ctx, dir); err != nil {
+	if p.redis, err = servers.RedisLike(ctx, dir, n); err != nil {
 		return nil, err
 	}
 	all.add(p.redis.Stop)
@@ -89,15 +87,14 @@ func startRemotePeers(ctx context.Context, dir string, all *cleanup) (p *remoteP
 	if err := os.WriteFile(file, []byte(remoteConfig), 0o600); err != nil {
 		return nil, err
 	}
-	if p.jatah, err = servers.NodesWith(ctx, dir, 3, nil, "--config", file); err != nil {
+	if p.jatah, err = servers.NodesWith(ctx, dir, n, nil, "--config", file); err != nil {
 		return nil, err
 	}
 	all.add(p.jatah.Stop)
 	db := redis.NewClient(&redis.Options{Addr: p.redis.Addr, ReadTimeout: timeout})
 	all.add(db.Close)
 	p.rates = redis_rate.NewLimiter(db)
-	p.pipelining, err = rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{p.redis.Addr}, DisableCache: true})
-	if err != nil {
+	if p.pipelining, err = dialRueidis(p.redis.Addr); err != nil {
 		return nil, err
 	}
 	all.add(func() error { p.pipelining.Close(); return nil })
@@ -112,25 +109,20 @@ func (p *remotePeers) pids() (pids []int) {
 	return pids
 }
 
-// targets returns the ways to decide a workload. The first is redis_rate.
+// targets returns the ways to decide a workload. The first is the fastest of Jatah's peers.
 func (p *remotePeers) targets(w *workload) []target {
 	limiter := p.client.Limiter(w.limit)
-	seconds := strconv.Itoa(int(w.rate.Period.Seconds()))
 	var calls atomic.Uint32
 	anyNode := func() string { return "http://" + p.jatah.HTTP[int(calls.Add(1))%len(p.jatah.HTTP)] }
 	return []target{
+		w.target(rueidisPeer, "Redis's own counter of a fixed window, through a client that pipelines by itself", p.redis,
+			increx(p.pipelining, w.rate)),
 		w.target(redisRate, "GCRA in a script; go-redis at its defaults, "+p.redis.Note, p.redis,
 			func(ctx context.Context, key string) (bool, error) {
 				res, err := p.rates.Allow(ctx, key, w.rate)
 				return err == nil && res.Allowed == 1, err
 			}),
-		w.target(rueidisPeer, "Redis's own counter of a fixed window, through a client that pipelines by itself", p.redis,
-			func(ctx context.Context, key string) (bool, error) {
-				count := p.pipelining.B().Arbitrary("INCREX").Keys(key).Args("EX", seconds, "ENX").Build()
-				reply, err := p.pipelining.Do(ctx, count).AsIntSlice()
-				return err == nil && reply[0] <= int64(w.rate.Rate), err
-			}),
-		w.target(clientPeer, "`Limiter.Take` of one client that has all three addresses", p.jatah,
+		w.target(clientPeer, "`Limiter.Take` of one client that has all addresses", p.jatah,
 			func(ctx context.Context, key string) (bool, error) {
 				d := limiter.Take(ctx, client.Key{key}, 1)
 				return admitted(d), d.Err
@@ -230,7 +222,7 @@ func (p *remotePeers) compareApplications(ctx context.Context, w *workload, emit
 		if err := cmp.Or(errWarm, err); err != nil {
 			return err
 		}
-		name := fmt.Sprint(w.limit, " callers=", remoteCallers)
+		name := remoteCase(len(p.jatah.Procs), w.limit, remoteCallers)
 		emit(report.Sample{Case: name, Peer: t.name, Unit: applicationCPU, Value: cpu})
 	}
 	return nil
