@@ -120,3 +120,33 @@ func TestAnIdleInstanceSendsOnlyWithItsTick(t *testing.T) {
 		}
 	})
 }
+
+// An instance skips ticks only while it has no tokens to spend. Each pause ends at another point of its sleep, or of
+// the time in which its sessions expire.
+func TestAnIdleInstanceSleepsButDelaysNoDelta(t *testing.T) {
+	scale.SkipIfShort(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartFleet(t, scale.FirstSeed(), 1, 1, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(10_000)}})
+		atServer, _ := c.Nodes()[0].Lookup("api")
+		api, _ := c.Nodes()[1].Lookup("api")
+		stats := testnode.Internal(c.Nodes()[1]).Inspect().FullStats
+		time.Sleep(5 * time.Second)
+		before := stats().Ticks.Count
+		time.Sleep(4 * time.Second)
+		expect.InRange(t, "ticks in 4 s", stats().Ticks.Count-before, 10, 13)
+
+		for pause := 5 * time.Second; pause < 10*time.Second; pause += 330 * time.Millisecond {
+			time.Sleep(pause)
+			key := pause.String()
+			api.Take(t.Context(), key, 1)
+			time.Sleep(20 * time.Millisecond)
+			expect.Equal(t, key+": source of the second take", api.Take(t.Context(), key, 1).Source, jatah.SourceLocal)
+			time.Sleep(110 * time.Millisecond)
+			state, err := atServer.Peek(t.Context(), key)
+			expect.Equal(t, key+": error", err, nil)
+			expect.Equal(t, key+": tokens at the owner", state.Remaining, 9998)
+		}
+		expect.Equal(t, "pauses", stats().Pauses, 0)
+	})
+}
