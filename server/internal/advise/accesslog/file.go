@@ -163,9 +163,11 @@ func (f *file) readLine() ([]byte, error) {
 // take counts a line, and queues its entry.
 func (f *file) take(line []byte) {
 	f.line++
-	if match := foldedLine.FindSubmatch(line); match != nil && f.previous != nil {
-		f.repeats, _ = strconv.Atoi(string(match[1]))
-		return
+	if f.previous != nil && bytes.Contains(line, []byte("message repeated")) { // the pattern alone is too slow
+		if match := foldedLine.FindSubmatch(line); match != nil {
+			f.repeats, _ = strconv.Atoi(string(match[1]))
+			return
+		}
 	}
 	e, err := f.parse(line)
 	if errors.Is(err, errBlank) {
