@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
@@ -79,7 +81,7 @@ func TestImportRejectsInvalidFiles(t *testing.T) {
 		"key,used,note\nacme,1,200,":                  ":2: the row has 4 cells",
 		"key,used,note\nacme,1,200,\nbob,5,":          ":2: the row has 4 cells",
 		"key|used|note\na|5|\ngithub|58321|7|":        ":3: the row has 4 cells",
-		"key,used\n1001.0,1":                          "add a column key_query with key=1001.0",
+		"key,used\n1001.0,1":                          `append ",key_query" to line 1`,
 		"key;used\n1.001;1":                           "respelled",
 		"key,used\n\"1,001\",1":                       "respelled",
 		"key,used\n'00123,1":                          "respelled",
@@ -126,6 +128,31 @@ func TestImportKeepsKeysThatOnlyLookRespelled(t *testing.T) {
 	}
 }
 
+func TestOneWordInTheHeaderVouchesForKeysThatLookRespelled(t *testing.T) {
+	for _, key := range []string{"1.0", "12.345.678", "552 100 554", "1,001", "'90s", "b'day'"} {
+		file := func(more string) string { return "Usage\nkey;used" + more + "\n" + key + ";7\n" }
+		if got := usageIn(t, file("")); !strings.Contains(got, `append ";key_query" to line 2`) {
+			t.Errorf("%s: got %s, want the cure", key, got)
+		}
+		want := fmt.Sprintf("%q 7  0001-01-01T00\n", key)
+		expect.Equal(t, "after the cure", usageIn(t, file(";key_query")), want)
+
+		var export strings.Builder
+		w := bufio.NewWriter(&export)
+		printKeyCSV(w, &bodies.KeyUsage{Key: client.Key{key}, Used: 7})
+		expect.Equal(t, "flush", w.Flush(), nil)
+		expect.Equal(t, "export", usageIn(t, keysAsCSV.head+export.String()), want)
+
+		for _, text := range []string{
+			"limit;key;plan;key_query\napi;" + key + ";pro\n", `[{"limit": "api", "key": "` + key + `", "plan": "pro"}]`,
+		} {
+			got, err := overridesIn(t, text)
+			expect.Equal(t, "error", err, nil)
+			expect.Equal(t, text, got, []*client.Override{{Limit: "api", Key: key, Plan: "pro"}})
+		}
+	}
+}
+
 func TestImportReadsRowsThatAllEndWithASeparator(t *testing.T) {
 	want := usageIn(t, "key,used\na,1\nb,2\n")
 	for _, text := range []string{
@@ -154,6 +181,7 @@ func TestOverrideImportReadsFilesAsTheyAreSaved(t *testing.T) {
 		list, "\ufeff" + list + "\r\n", utf16File(list), "\n[" + entry + "]",
 		strings.Replace(list, `"plan"`, `"billing_day": 15, "Plan"`, 1),
 		strings.Replace(list, `"plan"`, `"rate": null, "burst": null, "until": null, "note": "", "plan"`, 1),
+		strings.Replace(list, `"overrides"`, `"Overrides"`, 1),
 		rows, utf16File(rows), "Exported,today\n\n" + rows,
 		"Key;Limit;Plan;Rate;Block;Until;Company\r\nü;api;pro;NULL;f;\\N;Acme\r\n",
 	} {

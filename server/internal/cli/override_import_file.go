@@ -95,6 +95,7 @@ func readOverrideJSON(text []byte) (all []*client.Override, err error) {
 	if syntax != nil || rest.Shape == decode.Sequence {
 		return all, cmp.Or(syntax, err)
 	}
+	lowerNames(rest)
 	root, page := doc.Root(rest, ""), overridePage{}
 	root.Decode(pageFields, &page)
 	if root.Field("overrides").Shape != decode.Sequence || page.Next != "" {
@@ -103,11 +104,16 @@ func readOverrideJSON(text []byte) (all []*client.Override, err error) {
 	return all, err
 }
 
+// lowerNames changes the names of a group's members in place, because some languages begin them with a capital letter.
+func lowerNames(group decode.Value) {
+	for i, member := range group.Members {
+		group.Members[i].Name.Text = strings.ToLower(member.Name.Text)
+	}
+}
+
 // readEntry reports the mistakes of an entry to its document.
 func readEntry(n decode.Node) *client.Override {
-	for i := range n.Members { // some languages begin a name with a capital letter
-		n.Members[i].Name.Text = strings.ToLower(n.Members[i].Name.Text)
-	}
+	lowerNames(n.Value)
 	var e overrideEntry
 	n.Decode(entryFields, &e)
 	if e.Limit == "" || len(e.Key)+len(e.Prefix) == 0 {
@@ -185,7 +191,7 @@ func parseOverrideRow(t *table, row sheet.Row) (_ *client.Override, err error) {
 			return nil, fmt.Errorf("%s is %q, %w", column, userinput.Shorten(text), err)
 		}
 	}
-	key, err := parseKeyCells(cell("key"), cell("key_query"))
+	key, err := t.parseKey(cell("key"), cell("key_query"))
 	if cell("key")+cell("key_query") != "" {
 		o.Key = asListed(key, false)
 	}

@@ -48,8 +48,9 @@ func (im *overrideImport) checkRemovals(unwanted []client.Override, contracts ma
 	lacking := map[string]int{}
 	for _, o := range unwanted {
 		if lacking[o.Limit]++; lacking[o.Limit] > max(10, contracts[o.Limit]/10) && len(unwanted) > im.allowedRemovals {
-			return fmt.Errorf("nothing was pruned, because the file lacks more than a tenth of the %d permanent overrides "+
-				"of %s; if it is complete, add --allow-removals %d", contracts[o.Limit], printable(o.Limit), len(unwanted))
+			return exitError{exitFailed, fmt.Errorf("nothing was pruned, because the file lacks more than a tenth of the "+
+				"%d permanent overrides of %s; if it is complete, add --allow-removals %d",
+				contracts[o.Limit], printable(o.Limit), len(unwanted))}
 		}
 	}
 	return nil
