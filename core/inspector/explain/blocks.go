@@ -81,9 +81,12 @@ func whyUnmatched(w cidr.Widths, key string) string {
 
 // collectWidths returns the form of the keys under the rules of all nodes that respond.
 func (x *Explainer) collectWidths(ctx context.Context, limit string) parts.KeyForm {
+	all := x.parts.KeyForms.Of(limit)
+	if x.parts.Cluster == nil {
+		return all
+	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	all := x.parts.KeyForms.Of(limit)
 	for _, r := range x.parts.Topics.CallAll(ctx, widthsTopic, []byte(limit)) {
 		var other parts.KeyForm
 		if r.Err == nil && wire.Unmarshal(r.Body, &other) == nil {

@@ -25,7 +25,8 @@ func TestTheExampleServiceFinishesRequestsButDoesNotWaitForever(t *testing.T) {
 	program := buildProgram(t, "examples/service")
 	_, port, _ := net.SplitHostPort(proctest.Addresses(t, 1)[0])
 	addr := "127.0.0.1:" + port
-	service := proctest.Start(t, proc.Spec{Program: program, Env: []string{"PORT=" + port}, Ready: launchkit.TCPReady(addr)})
+	spec := proc.Spec{Program: program, Env: []string{"PORT=" + port}, Ready: launchkit.TCPReady(addr)}
+	service := proctest.Start(t, spec)
 
 	const halfAnUpload = "POST / HTTP/1.1\r\nHost: shop\r\nContent-Length: 2\r\n\r\na"
 	slow := sendRaw(t, addr, halfAnUpload)
