@@ -48,10 +48,9 @@ func (c *Client) newTake() *take {
 func (c *Client) take(ctx context.Context, t *take, other func(name string, value gjson.Result)) (d Decision) {
 	t.call, t.deadline = &c.takeCall, time.Now().Add(c.timeout)
 	a := c.tryTake(ctx, t)
-	if a.err != nil { // a context for the deadline is dear, so only retries get one
-		ctx, cancel := context.WithDeadline(ctx, t.deadline)
-		defer cancel()
-		a = c.retryCall(ctx, t.call, a, func(int) attempt { return c.tryTake(ctx, t) })
+	if a.err != nil {
+		again := func(ctx context.Context, _ int) attempt { return c.tryTake(ctx, t) }
+		a = c.retryCall(ctx, &call{deadline: t.deadline}, a, again)
 	}
 	if a.err != nil {
 		return Decision{Err: a.err} // a sender may still have t, so it is not used again
@@ -90,7 +89,6 @@ func (b *batcher) try(ctx context.Context, k *call, at int) attempt {
 		case a.outcome == unsent, notAccepted, errors.Is(a.err, errQueueFull):
 		case a.err == nil:
 			b.c.reuse(t)
-			a.resp.Body = []byte(a.item)
 			return a
 		case isProblem && a.outcome == unknown && k.idempotent:
 			b.c.failOver(a.at) // another node may reach the owner

@@ -201,11 +201,8 @@ func (w *waiter) book(ctx context.Context, r Request) {
 	q.booking = b
 	go func() {
 		defer close(b.answered)
-		resp, err := c.do(ctx, k)
-		b.decision = Decision{Err: err}
-		if err == nil {
-			b.decision = resp.decision(r.Key)
-		}
+		a := c.run(ctx, k)
+		b.decision = a.decision(r.Key, nil)
 		b.due = time.Now().Add(b.decision.Delay)
 		time.AfterFunc(b.decision.Delay, func() {
 			<-b.answered

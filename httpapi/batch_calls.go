@@ -6,11 +6,9 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
-	"sync"
-	"sync/atomic"
 
-	"github.com/jatah-io/jatah/httpapi/auth"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/parallel"
 	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
@@ -19,13 +17,7 @@ import (
 // batchable adds [web.BatchedHeader] to the responses of a call.
 func (h *Handler) batchable(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		mayTake := true
-		if tokens := h.gate.access.Load().Tokens; tokens != nil {
-			sent, _ := sentToken(r, false)
-			token := tokens.set().Find(sent)
-			mayTake = token != nil && token.Roles.Allows(auth.RoleTake)
-		}
-		if mayTake {
+		if tokens := h.gate.access.Load().Tokens; tokens == nil || hasRole(r, tokens, RoleTake) {
 			w.Header()[web.BatchedHeader] = isTrue
 		}
 		serve(w, r)
@@ -38,7 +30,12 @@ func (h *Handler) correctBatch(ctx context.Context, s *scratch) (call string) {
 	if s.list == fieldRefunds {
 		call = "refund"
 	}
-	valid := slices.DeleteFunc(slices.Clone(s.items), func(it item) bool { return it.bad != nil })
+	valid := make([]*item, 0, len(s.items))
+	for i := range s.items {
+		if s.items[i].bad == nil {
+			valid = append(valid, &s.items[i])
+		}
+	}
 	s.decisions = slices.Grow(s.decisions, len(valid))[:len(valid)]
 	concurrently(len(valid), func(i int) { s.decisions[i] = valid[i].correct(ctx, call, valid[i].limiter) })
 	return call
@@ -72,20 +69,10 @@ func (h *Handler) peekBatch(r *http.Request, s *scratch) *problem {
 // maxWaiting bounds the calls of one batch that wait for their owners at the same time.
 const maxWaiting = 64
 
-// concurrently calls f for each index below n. Each goroutine starts the next, and then works through what is left. So
-// calls that wait for an owner overlap, while calls that need no wait are done before many goroutines have started.
+// concurrently calls f for each index below n, even if the caller leaves, because each item needs a result.
 func concurrently(n int, f func(i int)) {
-	var begun atomic.Int64
-	var others sync.WaitGroup
-	var work func(workers int)
-	work = func(workers int) {
-		if int(begun.Load()) < n-1 && workers < maxWaiting {
-			others.Go(func() { work(workers + 1) })
-		}
-		for i := int(begun.Add(1)); i <= n; i = int(begun.Add(1)) {
-			f(i - 1)
-		}
-	}
-	work(1)
-	others.Wait()
+	_ = parallel.Each(context.Background(), maxWaiting, n, func(_ context.Context, i int) error {
+		f(i)
+		return nil
+	})
 }
