@@ -32,8 +32,16 @@ var (
 	madeDir = regexp.MustCompile(`new-credentials\.sh (\S+)`)
 )
 
-// helps caches the help text of each subcommand.
+// helps caches the help text of each command.
 var helps = map[string]string{}
+
+// helpOf returns the help text of a command, such as "take" or "override import".
+func helpOf(t *testing.T, command string) (help string, err error) {
+	if helps[command] == "" {
+		helps[command], err = runJatah(t, append(strings.Fields(command), "-h")...)
+	}
+	return helps[command], err
+}
 
 // checkCalls checks that jatah has the subcommands and flags that a script uses.
 func checkCalls(t *testing.T, script string) error {
@@ -41,16 +49,18 @@ func checkCalls(t *testing.T, script string) error {
 		if m[1] == "help" {
 			continue
 		}
-		if helps[m[1]] == "" {
-			help, err := runJatah(t, m[1], "-h")
-			if err != nil {
-				return err
-			}
-			helps[m[1]] = help
+		command := m[1]
+		help, err := helpOf(t, command)
+		if args := strings.Fields(m[2]); len(args) > 0 && strings.Contains(help, "\n  "+args[0]+"  ") {
+			command += " " + args[0] // the help lists it as a subcommand, which has flags of its own
+			help, err = helpOf(t, command)
+		}
+		if err != nil {
+			return err
 		}
 		for _, name := range flagName.FindAllString(m[2], -1) {
-			if !strings.Contains(helps[m[1]], name+" ") {
-				return fmt.Errorf("jatah %s has no flag%s", m[1], name)
+			if !strings.Contains(help, name+" ") {
+				return fmt.Errorf("jatah %s has no flag%s", command, name)
 			}
 		}
 	}
@@ -83,7 +93,8 @@ func TestCommandsExist(t *testing.T) {
 		}
 		return errors.Join(checkCalls(t, b.text), checkPaths(b.text))
 	}
-	for _, wrong := range []string{"if true", "jatah run", "./jatah serve \\\n --port 1", "go run ./examples/none"} {
+	for _, wrong := range []string{"if true", "jatah run", "./jatah serve \\\n --port 1", "go run ./examples/none",
+		"jatah override import plans.csv --permanent"} {
 		if check(t, block{text: wrong}) == nil {
 			t.Errorf("the check accepts %q", wrong)
 		}
