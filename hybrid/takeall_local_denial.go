@@ -5,7 +5,6 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/catalog"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/hybrid/internal/stats"
 )
 
 // An attack consists of denials, so a take-all must deny cheaply. If this node knows that a key lacks its tokens,
@@ -17,35 +16,16 @@ func (all *LocalTakeAll) Deny() bool {
 	if !all.placed || !all.precheckAll() {
 		return false
 	}
-	parts := all.parts[:all.n]
-	for i := range parts {
-		if g := &parts[i]; g.role == guarantee {
-			parent := &parts[i+1]
+	for i := range all.n {
+		if g := &all.links[i]; g.role == guarantee {
+			parent := &all.links[i+1]
 			if parent.role = lender; g.result.OK {
 				parent.role = charged
 				parent.result.overrule()
 			}
-			parent.result.addGuarantees(&g.result, parent.role)
 		}
 	}
-	var own *localPart // of the current take, until one of its limits has denied
-	for i := range parts {
-		p := &parts[i]
-		if i == 0 || p.take != parts[i-1].take {
-			own = p
-		}
-		if p.result.OK || p.role == guarantee {
-			continue
-		}
-		p.countDenial()
-		if !p.denied() { // in dry run
-			continue
-		}
-		if own != nil && own != p {
-			own.def.recordDenial(own.Key, own.Tokens, stats.ByParent)
-		}
-		own = nil
-	}
+	all.conclude()
 	return true
 }
 
@@ -55,24 +35,23 @@ func (all *LocalTakeAll) precheckAll() (denied bool) {
 	locks, records := all.keyLocks()
 	locks.each(records, (*sync.Mutex).Lock)
 	defer locks.each(records, (*sync.Mutex).Unlock)
-	parts := all.parts[:all.n]
-	for i := range parts {
-		parts[i].checked = false
+	for i := range all.n {
+		all.sources[i].checked = false
 	}
-	for i := 0; i < len(parts) && !denied; i++ {
-		if p := &parts[i]; p.role != guarantee && !p.def.spec.DryRun && all.lacksTokens(p) {
+	for i := 0; i < all.n && !denied; i++ {
+		if p := all.part(i); p.role != guarantee && !p.advisory && all.lacksTokens(p) {
 			//jatah:mutant shortcut-heeds-guarantee
-			denied = p.role == limiting || all.lacksTokens(&parts[i-1])
+			denied = p.role == limiting || all.lacksTokens(all.part(i-1))
 		}
 	}
-	for i := 0; i < len(parts) && denied; i++ {
-		denied = parts[i].checked || all.precheck(&parts[i], false)
+	for i := 0; i < all.n && denied; i++ {
+		denied = all.sources[i].checked || all.precheck(all.part(i), false)
 	}
 	return denied
 }
 
 // lacksTokens reports whether this node knows that the part would be denied. If so, the part has its result.
-func (all *LocalTakeAll) lacksTokens(p *localPart) bool {
+func (all *LocalTakeAll) lacksTokens(p localPart) bool {
 	return !p.ample && all.precheck(p, true) && !p.result.OK
 }
 
@@ -80,11 +59,11 @@ func (all *LocalTakeAll) lacksTokens(p *localPart) bool {
 //
 // A cached denial lets one request through now and then, which must not be used up by a shortcut that may yet leave the
 // decision to TakeAll. So while tentative is set, precheck describes another node's key only if it is sure to deny.
-func (all *LocalTakeAll) precheck(p *localPart, tentative bool) (described bool) {
+func (all *LocalTakeAll) precheck(p localPart, tentative bool) (described bool) {
 	if p.cell == nil || !p.checkCell(all) {
 		var q part
-		q.decided = !q.init(p.def.limit, p.Key, owner.Take, p.Tokens)
-		if tentative && !q.decidesLocally() && !q.entry.Denies(p.Tokens, all.now) {
+		q.decided = !q.init(p.def.limit, p.key, owner.Take, p.tokens)
+		if tentative && !q.decidesLocally() && !q.entry.Denies(p.tokens, all.now) {
 			return false
 		}
 		q.findEscrow(all.now)
@@ -97,37 +76,35 @@ func (all *LocalTakeAll) precheck(p *localPart, tentative bool) (described bool)
 }
 
 // checkCell describes the key from its cell, if the cell knows whether a take would pass.
-func (p *localPart) checkCell(all *LocalTakeAll) (known bool) {
-	out, known := p.def.limit.e.owner.Check(p.cell, p.Tokens, all.now)
+func (p localPart) checkCell(all *LocalTakeAll) (known bool) {
+	out, known := p.def.limit.e.owner.Check(p.cell, p.tokens, all.now)
 	if known {
 		p.result = Decision{Source: p.def.ownSource}
-		p.def.describeOutcome(&p.result, p.Tokens, out)
+		p.def.describeOutcome(&p.result, p.tokens, out)
 		capWaits(&p.result, &catalog.Resolution{Expiry: p.expiry}, all.now)
 	}
 	return known
 }
 
 // countDenial counts the part's denial, and applies dry run.
-func (p *localPart) countDenial() {
+func (p localPart) countDenial() {
 	if p.cell != nil {
-		p.def.limit.e.owner.CountDenial(p.cell, p.Tokens)
+		p.def.limit.e.owner.CountDenial(p.cell, p.tokens)
 		p.def.applyDryRun(&p.result)
 		return
 	}
 	r := request{limit: p.def.limit, def: p.def, result: p.result}
-	r.Key, r.Tokens = p.Key, p.Tokens
+	r.Key, r.Tokens = p.key, p.tokens
 	r.count()
 	p.result = r.result
 }
-
-func (p *localPart) denied() bool { return !p.result.OK && p.role != guarantee }
 
 // Summary returns what [TakeAll.Finish] would, without the decisions. Take or Deny must have returned true.
 func (all *LocalTakeAll) Summary() AllDecision {
 	result := AllDecision{OK: all.passed}
 	for i := range all.n {
-		if p := &all.parts[i]; p.denied() {
-			result.addDenial(p.def.Limit, &p.result)
+		if k := &all.links[i]; k.denies() {
+			result.addDenial(k.def.Limit, &k.result)
 		}
 	}
 	return result
