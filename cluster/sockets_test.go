@@ -6,10 +6,12 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/cluster/internal/stream"
 	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
@@ -129,4 +131,43 @@ func BenchmarkCallParallel(b *testing.B) {
 			b.ReportMetric(float64(s.PacketsOut)/float64(max(s.Calls, 1)), "packets/call")
 		})
 	}
+}
+
+// BenchmarkLink is one request at a time between two nodes with a secret, as for a forwarded take.
+func BenchmarkLink(b *testing.B) {
+	for _, link := range []string{"udp", "tunnel"} {
+		b.Run("link="+link, func(b *testing.B) {
+			cfg := Config{Name: "x", Bind: "127.0.0.1:0", Secrets: [][]byte{make([]byte, 32)}}
+			x := startReal(b, cfg, Events{})
+			cfg.Name, cfg.Join = "y", []string{x.Addr().String()}
+			y := startReal(b, cfg, Events{Request: func(_ string, msg []byte, reply func([]byte)) { reply(msg) }})
+			until(b, "two members", func() bool { return len(x.View().Members) == 2 && len(y.View().Members) == 2 })
+			if link == "tunnel" {
+				forceTunnel(b, x.gossip, x.snap.Load().byName["y"])
+				until(b, "a tunnel", func() bool { return len(x.Tunnels())+len(y.Tunnels()) == 2 })
+			}
+			var latencies []time.Duration
+			msg, done := make([]byte, 100), make(chan error, 1)
+			for b.Loop() {
+				began := time.Now()
+				expect.Is(b, "error", x.Request("y", msg, func(_ []byte, err error) { done <- err }), nil)
+				expect.Is(b, "error", <-done, nil)
+				latencies = append(latencies, time.Since(began))
+			}
+			slices.Sort(latencies)
+			b.ReportMetric(float64(latencies[len(latencies)/2]), "median-ns")
+		})
+	}
+}
+
+// forceTunnel opens a tunnel that stays although UDP works.
+func forceTunnel(tb testing.TB, g *gossip, p *peer) {
+	conn, err := g.transport.DialTimeout(p.addr().String(), time.Minute)
+	expect.Is(tb, "error", err, nil)
+	hello, err := stream.Hail(conn)
+	expect.Is(tb, "error", err, nil)
+	s, err := g.streams.Connect(conn, hello, p.proc)
+	expect.Is(tb, "error", err, nil)
+	t := g.newTunnel(s, p.wire, p.proc, true)
+	g.spawn(func() { _ = s.Receive(func(typ stream.Type, b []byte) error { return g.handleTunnel(t, typ, b) }) })
 }
