@@ -179,9 +179,7 @@ func (g *gossip) checkAddress(fresh []netip.AddrPort) {
 	old := g.Addr()
 	ip, err := chooseAddress(g.cfg.host, old.Addr(), seeds)
 	if err != nil {
-		g.mu.Lock()
 		g.warn("address", "cluster: advertised address is gone and no replacement was found", "address", old, "error", err)
-		g.mu.Unlock()
 	} else if ip != old.Addr() {
 		g.move(netip.AddrPortFrom(ip, old.Port()))
 	}

@@ -50,22 +50,12 @@ func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 	g := c.gossip
 	c.mu.Lock()
 	t := c.processes[wireName(name, process)]
-	forgotten := false
-	if g != nil {
-		proc, ok := g.forgotten[name]
-		forgotten = ok && proc == process
-	}
-	left := t != nil && t.left
-	if forgotten || left {
-		c.mu.Unlock()
-		return true
-	}
-	if t == nil || g == nil {
-		c.mu.Unlock()
-		return false
+	gone := t != nil && t.left || g != nil && process != 0 && g.forgotten[name] == process
+	c.mu.Unlock()
+	if gone || t == nil || g == nil {
+		return gone
 	}
 	addr := t.addr()
-	c.mu.Unlock()
 
 	dead := make(chan bool, 1)
 	started := c.spawn(func() {

@@ -49,7 +49,8 @@ func (c *Cluster) PacketsFrom(name string) uint64 {
 
 // logSmallBuffer logs once if the receive buffer is smaller than requested.
 func (g *gossip) logSmallBuffer() {
-	if wanted, given := g.transport.ReceiveBuffer(); given < wanted && !g.Addr().Addr().IsLoopback() {
+	wanted, given := g.transport.ReceiveBuffer()
+	if given > 0 && given < wanted && !g.Addr().Addr().IsLoopback() {
 		g.log.Info("cluster: the UDP receive buffer is smaller than requested, "+
 			"so packets may be dropped; raise the sysctl net.core.rmem_max",
 			"wanted", wanted, "given", given)

@@ -6,6 +6,7 @@ import (
 	"log"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -14,13 +15,11 @@ import (
 // logInterval is the minimum time between two similar log lines.
 const logInterval = time.Minute
 
-// logBridge turns memberlist's lines, "[LEVEL] memberlist: text", into slog records. memberlist logs some lines for
-// every packet, so lines that differ only in names, addresses and numbers are limited to one per logInterval.
-type logBridge struct {
-	to *slog.Logger
-
+// throttle lets one log line of each class pass in each logInterval. The zero value is ready, and safe for concurrent
+// use.
+type throttle struct {
 	mu   sync.Mutex
-	seen map[string]*logHistory
+	seen map[string]logHistory
 }
 
 // logHistory records when a class of lines was last logged, and how many have been suppressed since.
@@ -29,51 +28,51 @@ type logHistory struct {
 	suppressed int
 }
 
-func newLogBridge(to *slog.Logger) *log.Logger {
-	return log.New(&logBridge{to: to, seen: make(map[string]*logHistory)}, "", 0)
+// allow reports whether a line of this class may be logged now, and how many were suppressed before it.
+func (t *throttle) allow(class string) (suppressed int, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	last := t.seen[class]
+	if time.Since(last.at) < logInterval {
+		t.seen[class] = logHistory{last.at, last.suppressed + 1}
+		return 0, false
+	}
+	if t.seen == nil || len(t.seen) >= 1024 { // a class may have the name of a node in it
+		t.seen = map[string]logHistory{}
+	}
+	t.seen[class] = logHistory{at: time.Now()}
+	return last.suppressed, true
 }
+
+// warn logs at most once a minute per key.
+func (c *Cluster) warn(key, text string, args ...any) {
+	if _, ok := c.warned.allow(key); ok {
+		c.log.Warn(text, args...)
+	}
+}
+
+// logBridge turns memberlist's lines, "[LEVEL] memberlist: text", into slog records. memberlist logs some lines for
+// every packet, so lines that differ only in names, addresses and numbers are limited to one per logInterval.
+type logBridge struct {
+	to *slog.Logger
+	throttle
+}
+
+func newLogBridge(to *slog.Logger) *log.Logger { return log.New(&logBridge{to: to}, "", 0) }
 
 // Write logs one line. log.Logger calls it once per line.
 func (l *logBridge) Write(b []byte) (int, error) {
 	level, text := logLevel(string(bytes.TrimSpace(b)))
-	if !l.to.Enabled(context.Background(), level) {
-		return len(b), nil
-	}
-	suppressed := 0
+	suppressed, ok := 0, true
 	if level > slog.LevelDebug {
-		var ok bool
-		suppressed, ok = l.allow(lineClass(text), time.Now())
-		if !ok {
-			return len(b), nil
-		}
+		suppressed, ok = l.allow(lineClass(text))
 	}
 	if suppressed > 0 {
 		l.to.Log(context.Background(), level, text, "suppressed", suppressed)
-	} else {
+	} else if ok {
 		l.to.Log(context.Background(), level, text)
 	}
 	return len(b), nil
-}
-
-// allow reports whether a line of this class may be logged now, and how many were suppressed before it.
-func (l *logBridge) allow(class string, now time.Time) (suppressed int, ok bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	r := l.seen[class]
-	switch {
-	case r == nil:
-		if len(l.seen) >= 256 { // a safety net: there are only a few classes
-			clear(l.seen)
-		}
-		l.seen[class] = &logHistory{at: now}
-		return 0, true
-	case now.Sub(r.at) < logInterval:
-		r.suppressed++
-		return 0, false
-	}
-	suppressed = r.suppressed
-	*r = logHistory{at: now}
-	return suppressed, true
 }
 
 // expected lists prefixes of memberlist warnings that are normal during a restart, a leave or a network partition. They
@@ -100,13 +99,9 @@ func logLevel(line string) (slog.Level, string) {
 		}
 	}
 	line = strings.TrimPrefix(line, "memberlist: ")
-	if strings.Contains(line, net.ErrClosed.Error()) { // this node has closed the stream itself, as it does when it stops
+	closedHere := strings.Contains(line, net.ErrClosed.Error()) // this node closes its streams when it stops
+	if closedHere || slices.ContainsFunc(expected, func(e string) bool { return strings.HasPrefix(line, e) }) {
 		return slog.LevelDebug, line
-	}
-	for _, e := range expected {
-		if strings.HasPrefix(line, e) {
-			return slog.LevelDebug, line
-		}
 	}
 	return level, line
 }

@@ -1,18 +1,16 @@
 package cluster
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/jatah-io/jatah/cluster/internal/rpc"
+)
 
 // Stats is a snapshot of the counters since startup. It is not taken atomically.
 type Stats struct {
-	PacketsIn, PacketsOut int64 // ours, not memberlist's; PacketsIn counts streams too
-	BytesIn, BytesOut     int64 // of packets and streams, without encryption overhead
+	rpc.Stats // of our packets, and not memberlist's; the bytes are without encryption overhead
 
-	DropUnknown   int64 // from a process that is not a member
-	DropStale     int64 // for another process, or a session that has ended
-	DropMalformed int64
-	DropNewer     int64 // frames of kinds unknown to this version
-	DropForeign   int64 // corrupt, or with a different cluster name or secret
-	DropBusy      int64 // a queue was full, or all handlers were busy
+	DropForeign int64 // corrupt, or with a different cluster name or secret
 
 	Rejoins, RejoinErrors int64 // attempts to reach seeds, lost members and servers after startup
 	LookupErrors          int64 // of Config.Join and Config.Servers
@@ -38,20 +36,10 @@ type counters struct {
 
 // Stats reads the counters.
 func (c *Cluster) Stats() Stats {
-	n, r := &c.counters, c.rpc.Stats()
-	return Stats{
-		PacketsIn:     r.PacketsIn,
-		PacketsOut:    r.PacketsOut,
-		BytesIn:       r.BytesIn,
-		BytesOut:      r.BytesOut,
-		DropUnknown:   r.DropUnknown,
-		DropStale:     r.DropStale,
-		DropMalformed: r.DropMalformed + n.dropMalformed.Load(),
-		DropForeign:   n.dropForeign.Load(),
-		DropBusy:      r.DropBusy + n.dropBusy.Load(),
-		DropNewer:     r.DropNewer,
-		Rejoins:       n.rejoins.Load(),
-		RejoinErrors:  n.rejoinErrors.Load(),
-		LookupErrors:  n.lookupErrors.Load(),
-	}
+	n := &c.counters
+	s := Stats{Stats: c.rpc.Stats(), DropForeign: n.dropForeign.Load(), Rejoins: n.rejoins.Load(),
+		RejoinErrors: n.rejoinErrors.Load(), LookupErrors: n.lookupErrors.Load()}
+	s.DropMalformed += n.dropMalformed.Load()
+	s.DropBusy += n.dropBusy.Load()
+	return s
 }

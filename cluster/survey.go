@@ -52,11 +52,9 @@ func (d *dialer) survey(turn int) {
 	}
 	for range strangerDials {
 		if d.identify(turn) == proc {
-			c.mu.Lock()
 			c.warn("two clusters", "cluster: the servers have not joined each other, so each may admit the whole limit; "+
 				"set cluster.join on all of them, or list the servers of only one cluster",
 				"address", d.entry(turn).text, "unknown_to", server.name)
-			c.mu.Unlock()
 			return
 		}
 	}

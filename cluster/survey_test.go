@@ -67,7 +67,7 @@ func TestOrdinaryChangesAreNoSecondCluster(t *testing.T) {
 			s4.dialer.survey(2)
 			s4.Cluster.mu.Lock()
 			defer s4.Cluster.mu.Unlock()
-			if _, warned := s4.warned["two clusters"]; warned {
+			if _, warned := s4.warned.seen["two clusters"]; warned {
 				t.Errorf("%s: %s", name, &log)
 			}
 		})

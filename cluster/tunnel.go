@@ -9,7 +9,6 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/internal/stream"
 	"github.com/jatah-io/jatah/cluster/internal/transport"
-	"github.com/jatah-io/jatah/internal/lib/wire"
 )
 
 // A tunnel is a stream between two stateful nodes. While it is open, it carries their datagrams in both directions,
@@ -158,9 +157,7 @@ type tunnel struct {
 
 // newTunnel greets the other end. If both ends dial at once, they keep the stream that is preferred.
 func (g *gossip) newTunnel(s *stream.Stream, wireName string, proc uint64, preferred bool) *tunnel {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	s.Update(stream.Greeting, wire.Marshal(greeting{Self: g.identity()}))
+	g.introduce(s)
 	return &tunnel{transport.Tunnel{Stream: s, Preferred: preferred}, wireName, proc, pingAddr(s.String())}
 }
 

@@ -56,15 +56,12 @@ func listen(bind netip.AddrPort, pool *connections.Pool, logger *log.Logger, in 
 	if bind.Port() == 0 {
 		tries = 10
 	}
-	var err error
-	for range tries {
-		var t *sockets
-		t, err = open(bind, pool, logger, in)
-		if err == nil {
-			return t, nil
+	for {
+		t, err := open(bind, pool, logger, in)
+		if tries--; err == nil || tries == 0 {
+			return t, err
 		}
 	}
-	return nil, err
 }
 
 func open(bind netip.AddrPort, pool *connections.Pool, logger *log.Logger, in *receiveQueue) (*sockets, error) {

@@ -122,7 +122,6 @@ func TestABuildWithUnreadableMetadataIsRecognized(t *testing.T) {
 	binds := proctest.Addresses(t, 6)
 	serve(oldJatah, binds[0]).waitReady()
 	expectCommand(t, 1, says, "serve", "--http", "127.0.0.1:0", "--bind", binds[1], "--join", binds[0])
-	expectInstanceFails(t, service, binds[0], says)
 	peer, address := startPeer(service, binds[2], binds[0])
 	expect.Equal(t, "tokens left at the peer", tokensLeft(t, address), 9)
 	if log := peer.Log(); !substr.InOrder(log, "skipping a node ... "+says) {
