@@ -15,10 +15,6 @@ const (
 	// confirmations of the leader, while nothing is late. These messages are most of what an idle member costs.
 	RenewalTicks = 3
 
-	// SpareTicks is the least that is left of a lease that is renewed in time. The lease was shortened by the age of the
-	// leader's confirmation, which is up to one renewal period, and it is renewed after another period.
-	SpareTicks = LeaseTicks - 2*RenewalTicks
-
 	// InstancePace is the factor by which the tick of an instance is longer, and with it the lease and the
 	// renewal period.
 	InstancePace = 4

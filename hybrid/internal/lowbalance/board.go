@@ -246,7 +246,9 @@ func (n *News) Write(w *wire.Writer) {
 func (n *News) Read(in *wire.Reader) {
 	defer in.End(in.Begin())
 	*n = News{Start: Position(in.Uint()), End: Position(in.Uint()), Complete: in.Bool()}
-	for range in.Array() {
+	count := in.Array()
+	n.Items = slices.Grow(n.Items, min(count, maxPosts))
+	for range count {
 		n.Items = append(n.Items, Item{in.Uint(), max(0, in.Int()), time.Duration(in.Int()) * time.Millisecond})
 	}
 }
