@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/internal/lib/userinput"
 	"github.com/jatah-io/jatah/internal/spec"
@@ -94,7 +94,7 @@ func DigestToken(token string) ([sha256.Size]byte, error) {
 
 // invalid returns an ErrConfig. It may be logged, so args must not contain a secret.
 func invalid(format string, args ...any) error {
-	return nodeerr.Explain(cluster.ErrConfig, format, args...)
+	return nodeerr.Explain(jatah.ErrConfig, format, args...)
 }
 
 // tokenRune reports whether RFC 6750 allows r in a bearer token.
