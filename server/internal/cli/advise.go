@@ -21,6 +21,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/lib/clientip"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
+	"github.com/jatah-io/jatah/model"
 	"github.com/jatah-io/jatah/server/internal/advise"
 	"github.com/jatah-io/jatah/server/internal/advise/accesslog"
 )
@@ -79,7 +80,10 @@ func adviseCommand() *cobra.Command {
 	flags.IntVar(&f.options.IPv6Prefix, "ipv6-prefix", 64, "the `bits` of an IPv6 address that identify a client")
 	flags.StringArrayVar(&f.limits, "limit", nil, "a `definition` to try, such as 100/min,burst=20; repeatable")
 	flags.StringVar(&f.html, "html", "", "also write a report with charts to this `file`")
-	flags.Var((*rateFlag)(&f.arrivals), "arrivals", "without a log: the request rate, such as 50/s")
+	flags.Func("arrivals", "without a log: the request `rate`, such as 50/s", func(text string) (err error) {
+		f.arrivals, err = model.ParseRate(text)
+		return err
+	})
 	flags.BoolVar(&f.asJSON, "json", false, "print the results as JSON")
 	completeWith(cmd, "key", advise.ByAddress, advise.ByAccount)
 	return cmd

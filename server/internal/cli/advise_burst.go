@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/core/inspector/display"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -87,12 +88,7 @@ func (b burst) printAverage(w io.Writer) {
 	fmt.Fprintf(w, "  it recovers in\t%s\tuntil the average is 0 again\n", roundedTime(b.recovery))
 }
 
-func (b burst) served() string {
-	if b.serves == 1 {
-		return "1 request"
-	}
-	return fmt.Sprintf("%d requests", b.serves)
-}
+func (b burst) served() string { return display.Plural(b.serves, "request") }
 
 func (b burst) printBucket(w io.Writer) {
 	size := b.rule.Limit()

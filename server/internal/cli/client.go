@@ -128,17 +128,9 @@ func (a *api) completeLimit(cmd *cobra.Command, args []string, _ string) (names 
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-// call sends a request once. It returns the answer's body if the status is one of the wanted ones. The status is 0 if
-// there was no answer.
-func (a *api) call(
-	ctx context.Context, method, path string, body any, want ...int,
-) (status int, answer []byte, err error) {
-	r, err := a.exchange(ctx, method, path, body, want...)
-	return r.Status, r.Body, err
-}
-
-// exchange is call with the headers of the answer. After an error, the response has only the status.
-func (a *api) exchange(ctx context.Context, method, path string, body any, want ...int) (r client.Response, err error) {
+// call sends a request, and fails unless the answer has one of the wanted statuses. After an error, the response has
+// only the status, which is 0 if there was no answer.
+func (a *api) call(ctx context.Context, method, path string, body any, want ...int) (r client.Response, err error) {
 	if a.client == nil {
 		if a.client, err = a.newClient(1); err != nil {
 			return r, err
@@ -170,12 +162,6 @@ func (a *api) withHeader(name, value string) api {
 	return other
 }
 
-// get returns the body of a GET that the node answers with 200.
-func (a *api) get(ctx context.Context, path string) ([]byte, error) {
-	_, answer, err := a.call(ctx, http.MethodGet, path, nil, http.StatusOK)
-	return answer, err
-}
-
 // decode parses a response body.
 func (a *api) decode(answer []byte, into any) error {
 	if err := json.Unmarshal(answer, into); err != nil {
@@ -184,29 +170,31 @@ func (a *api) decode(answer []byte, into any) error {
 	return nil
 }
 
-// fetch gets path and parses the response.
-func fetch[T any](ctx context.Context, node *api, path string) (v T, err error) {
-	answer, err := node.get(ctx, path)
-	if err == nil {
-		err = node.decode(answer, &v)
+// ask is [api.call], and parses the response.
+func ask[T any](
+	ctx context.Context, node *api, method, path string, body any, want ...int,
+) (v T, r client.Response, err error) {
+	if r, err = node.call(ctx, method, path, body, want...); err == nil {
+		err = node.decode(r.Body, &v)
 	}
+	return v, r, err
+}
+
+// fetch gets path and parses the response.
+func fetch[T any](ctx context.Context, node *api, path string) (T, error) {
+	v, _, err := ask[T](ctx, node, http.MethodGet, path, nil, http.StatusOK)
 	return v, err
 }
 
 // show gets path and prints the response, either as JSON or with format.
-func show[T any](
-	ctx context.Context, w io.Writer, node *api, path string, asJSON bool, format func(io.Writer, T),
-) error {
-	if asJSON {
-		answer, err := node.get(ctx, path)
-		if err == nil {
-			printAnswer(w, answer)
-		}
-		return err
-	}
-	v, err := fetch[T](ctx, node, path)
-	if err == nil {
-		format(w, v)
+func show[T any](cmd *cobra.Command, node *api, path string, asJSON bool, format func(io.Writer, T)) error {
+	v, r, err := ask[T](cmd.Context(), node, http.MethodGet, path, nil, http.StatusOK)
+	switch {
+	case asJSON && r.Status == http.StatusOK: // even if this version cannot parse it
+		printAnswer(cmd.OutOrStdout(), r.Body)
+		return nil
+	case err == nil:
+		format(cmd.OutOrStdout(), v)
 	}
 	return err
 }
@@ -236,21 +224,15 @@ type runningError struct{ error }
 
 // explainTLS names the flag that helps if a server has accepted a connection for TLS, and then has not answered.
 func (a *api) explainTLS(err error) error {
-	var (
-		unknownCA x509.UnknownAuthorityError
-		wrongName x509.HostnameError
-		untrusted *tls.CertificateVerificationError
-		notTLS    tls.RecordHeaderError
-	)
 	text := errtext.Message(err)
 	switch {
-	case errors.As(err, &unknownCA):
+	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf("%s; give the certificate of its CA with --ca", text)
-	case errors.As(err, &wrongName):
+	case errors.As(err, new(x509.HostnameError)):
 		return fmt.Errorf("%s; use a host name that the certificate lists", text)
-	case errors.As(err, &untrusted):
+	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return errors.New(text)
-	case errors.As(err, &notTLS), errors.Is(err, http.ErrSchemeMismatch):
+	case errors.As(err, new(tls.RecordHeaderError)), errors.Is(err, http.ErrSchemeMismatch):
 		return fmt.Errorf("%s does not use TLS: write http:// in --addr", a.base)
 	}
 	// A rejected client certificate shows as an alert or as a closed connection, whichever arrives first.

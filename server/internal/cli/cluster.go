@@ -25,13 +25,11 @@ func clusterCommand() *cobra.Command {
 	var node api
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use:               "cluster",
-		Short:             "show the members as a node sees them",
-		Long:              clusterHelp,
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Use:   "cluster",
+		Short: "show the members as a node sees them",
+		Long:  clusterHelp,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return show(cmd.Context(), cmd.OutOrStdout(), &node, "/v1/cluster", asJSON, printCluster)
+			return show(cmd, &node, "/v1/cluster", asJSON, printCluster)
 		},
 	}
 	node.register(cmd)
@@ -131,7 +129,7 @@ func forgetCommand() *cobra.Command {
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			path := "/v1/forget?node=" + url.QueryEscape(args[0])
-			_, _, err := node.call(cmd.Context(), http.MethodPost, path, nil, http.StatusOK, http.StatusNoContent)
+			_, err := node.call(cmd.Context(), http.MethodPost, path, nil, http.StatusOK, http.StatusNoContent)
 			if err != nil {
 				return err
 			}

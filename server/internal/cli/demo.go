@@ -17,11 +17,9 @@ measured in that run. The exit code is 1 if a guarantee was broken.`
 func demoCommand() *cobra.Command {
 	var keep bool
 	cmd := &cobra.Command{
-		Use:               "demo",
-		Short:             "run three nodes through load, a restart and a crash",
-		Long:              demoHelp,
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Use:   "demo",
+		Short: "run three nodes through load, a restart and a crash",
+		Long:  demoHelp,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			executable, err := os.Executable()
 			if err != nil {

@@ -7,27 +7,30 @@ import (
 	"io"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/server/internal/config"
 	"github.com/jatah-io/jatah/server/internal/daemon"
 )
 
-// describeEdge returns one line for the trusted proxies and one for each rule.
-func describeEdge(cfg config.Config) []string {
-	e := cfg.Edge
-	lines := []string{"edge: " + describeTrust(cfg)}
-	if e.FailOpen {
-		lines = append(lines, "  requests pass while the node is unavailable")
+// checkEdge prints the trusted proxies and the rules, builds those, and prints their warnings.
+func checkEdge(w io.Writer, cfg config.Config) error {
+	if cfg.Edge == nil {
+		return nil
 	}
-	for i := range e.Rules {
-		r := &e.Rules[i]
-		lines = append(lines, fmt.Sprintf("  rule %s: %s: %s", r.Name, describeWhen(r), describeRuleLimits(r, cfg.Limits)))
+	fmt.Fprintln(w, "edge:", describeTrust(cfg))
+	if cfg.Edge.FailOpen {
+		fmt.Fprintln(w, "  requests pass while the node is unavailable")
 	}
-	return lines
+	for _, r := range cfg.Edge.Rules {
+		fmt.Fprintf(w, "  rule %s: %s: %s\n", r.Name, describeWhen(&r), describeRuleLimits(&r, cfg.Limits))
+	}
+	return daemon.TryEdge(cfg, slog.New(warnings{w}))
 }
 
 func describeTrust(cfg config.Config) string {
@@ -35,10 +38,7 @@ func describeTrust(cfg config.Config) string {
 	if len(networks) == 0 {
 		return "trusts no proxy"
 	}
-	var proxies []string
-	for _, p := range networks {
-		proxies = append(proxies, p.String())
-	}
+	proxies := convert.All(networks, netip.Prefix.String)
 	text := fmt.Sprintf("trusts %s; clients from %s, IPv6 by /%d", strings.Join(proxies, ", "),
 		cmp.Or(cfg.Node.ClientHeader, "X-Forwarded-For"), cmp.Or(cfg.Node.IPv6Prefix, 64))
 	if e.AccountHeader == "" {
@@ -126,17 +126,6 @@ func describeCost(c *config.EdgeCost) string {
 		}
 	}
 	return "(" + text + ")"
-}
-
-// checkEdge prints the rules, builds them, and prints their warnings.
-func checkEdge(w io.Writer, cfg config.Config) error {
-	if cfg.Edge == nil {
-		return nil
-	}
-	for _, line := range describeEdge(cfg) {
-		fmt.Fprintln(w, line)
-	}
-	return daemon.TryEdge(cfg, slog.New(warnings{w}))
 }
 
 // warnings is a slog.Handler that prints the text of warnings.

@@ -39,11 +39,9 @@ type doctorFlags struct {
 func doctorCommand(envoy daemon.NewEnvoy) *cobra.Command {
 	f := doctorFlags{envoy: envoy}
 	cmd := &cobra.Command{
-		Use:               "doctor",
-		Short:             "find problems in a cluster, a configuration or this machine",
-		Long:              doctorHelp,
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Use:   "doctor",
+		Short: "find problems in a cluster, a configuration or this machine",
+		Long:  doctorHelp,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.run(cmd.Context(), cmd.OutOrStdout())
 		},
@@ -89,15 +87,13 @@ func (f *doctorFlags) examine(ctx context.Context) (*diagnosis, error) {
 	}
 	d.Addr = f.node.base
 	err := d.query(ctx, &f.node)
-	var running runningError
 	switch {
 	case err == nil && cfg != nil && d.Node != "":
-		err = d.predictReload(ctx, &f.node, cfg)
-		return d, err
+		return d, d.predictReload(ctx, &f.node, cfg)
 	case err == nil:
 	case f.config == "" || f.node.given:
 		return nil, err
-	case errors.As(err, &running):
+	case errors.As(err, new(runningError)):
 		d.add(doctor.Problemf("members", "Check --token-file, --ca, --cert, --key and --addr, and try again.",
 			"The node at %s is running but did not report its health: %v.", d.Addr, err))
 	default:
@@ -153,9 +149,8 @@ func (d *diagnosis) byLevel() (problems, notes []doctor.Finding) {
 func (d *diagnosis) readConfig(path string, envoy daemon.NewEnvoy) (*config.Config, error) {
 	sources := config.Read(path, os.Environ(), nil)
 	cfg, err := sources.Config()
-	var unreadable *fs.PathError
-	switch {
-	case errors.As(err, &unreadable) && unreadable.Path == path:
+	switch unreadable, ok := errors.AsType[*fs.PathError](err); {
+	case ok && unreadable.Path == path:
 		return nil, err
 	case err != nil:
 		d.add(doctor.Invalid(err)...)
@@ -196,8 +191,8 @@ func (d *diagnosis) predictReload(ctx context.Context, node *api, cfg *config.Co
 
 // query adds the findings of the cluster.
 func (d *diagnosis) query(ctx context.Context, node *api) error {
-	status, answer, err := node.call(ctx, http.MethodGet, "/v1/doctor", nil, http.StatusOK)
-	switch {
+	r, err := node.call(ctx, http.MethodGet, "/v1/doctor", nil, http.StatusOK)
+	switch status := r.Status; {
 	case status == http.StatusServiceUnavailable:
 		d.add(doctor.Problemf("members", "Wait until /readyz says 200, and try again.",
 			"The node at %s is starting or stopping: %v.", node.base, err))
@@ -212,7 +207,7 @@ func (d *diagnosis) query(ctx context.Context, node *api) error {
 		return err
 	}
 	var said bodies.Diagnosis
-	if err := json.Unmarshal(answer, &said); err != nil || said.Node == "" {
+	if err := json.Unmarshal(r.Body, &said); err != nil || said.Node == "" {
 		return runningError{fmt.Errorf("the answer of %s is not a diagnosis", node.base)}
 	}
 	d.Node = said.Node

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"math"
@@ -19,14 +18,10 @@ how much the key has used, and its quota and where that comes from. It changes n
 It looks through all limits, also for keys that have KEY as one of their parts.
 Several arguments are the parts of one key.`
 
-type explainFlags struct {
-	node   api
-	limit  string
-	asJSON bool
-}
-
 func explainCommand() *cobra.Command {
-	var f explainFlags
+	var node api
+	var limit string
+	var asJSON bool
 	cmd := &cobra.Command{
 		Use:               "explain KEY...",
 		Short:             "say why a key is denied, and what it has left",
@@ -36,22 +31,18 @@ func explainCommand() *cobra.Command {
 			if len(key) == 0 {
 				return usagef("needs a key, as in: jatah explain alice")
 			}
-			return f.show(cmd.Context(), cmd.OutOrStdout(), key)
+			query := url.Values{"key": key}
+			if limit != "" {
+				query.Set("limit", limit)
+			}
+			return show(cmd, &node, "/v1/explain?"+query.Encode(), asJSON, printExplanations)
 		},
 	}
-	f.node.register(cmd)
+	node.register(cmd)
 	addHashFlag(cmd, 0)
-	cmd.Flags().StringVar(&f.limit, "limit", "", "look only at the limit of this `name`")
-	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print the node's answer as JSON")
+	cmd.Flags().StringVar(&limit, "limit", "", "look only at the limit of this `name`")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the node's answer as JSON")
 	return cmd
-}
-
-func (f *explainFlags) show(ctx context.Context, w io.Writer, key []string) error {
-	query := url.Values{"key": key}
-	if f.limit != "" {
-		query.Set("limit", f.limit)
-	}
-	return show(ctx, w, &f.node, "/v1/explain?"+query.Encode(), f.asJSON, printExplanations)
 }
 
 func printExplanations(w io.Writer, all bodies.Explanations) {

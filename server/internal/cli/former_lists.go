@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -37,7 +38,7 @@ func (a *api) keepBursts(ctx context.Context, all []*client.Override) error {
 	if !slices.ContainsFunc(all, lacksBurst) {
 		return nil
 	}
-	list, err := fetch[struct{ Limits []client.Limit }](ctx, a, "/v1/limits")
+	list, err := fetch[bodies.Limits](ctx, a, "/v1/limits")
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"net/http"
 
 	"github.com/spf13/cobra"
 )
@@ -13,17 +14,15 @@ func healthCommand() *cobra.Command {
 	var node api
 	var live bool
 	cmd := &cobra.Command{
-		Use:               "health",
-		Short:             "check whether a node is ready, for containers",
-		Long:              healthHelp,
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Use:   "health",
+		Short: "check whether a node is ready, for containers",
+		Long:  healthHelp,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			path, word := "/readyz", "ready"
 			if live {
 				path, word = "/healthz", "alive"
 			}
-			if _, err := node.get(cmd.Context(), path); err != nil {
+			if _, err := node.call(cmd.Context(), http.MethodGet, path, nil, http.StatusOK); err != nil {
 				return err
 			}
 			fmt.Fprintln(cmd.OutOrStdout(), word)

@@ -38,14 +38,10 @@ func (s *rowSender) send(ctx context.Context, rows []usageRow) ([]bodies.KeyImpo
 		return s.sendOne(ctx, &rows[0])
 	}
 	body := map[string]any{"limit": s.limit, "rows": batch}
-	status, answer, err := s.node.call(ctx, http.MethodPut, "/v1/keys/batch", body, http.StatusOK)
-	if isRejection(status) { // by a proxy, or because of the first row, whose own call says why
+	done, r, err := ask[bodies.KeysImported](ctx, s.node, http.MethodPut, "/v1/keys/batch", body, http.StatusOK)
+	if isRejection(r.Status) { // by a proxy, or because of the first row, whose own call says why
 		s.noBatch.Store(true)
 		return s.sendOne(ctx, &rows[0])
-	}
-	var done bodies.KeysImported
-	if err == nil {
-		err = s.node.decode(answer, &done)
 	}
 	if n := len(done.Results); err == nil && (n == 0 || n > len(batch)) {
 		err = fmt.Errorf("unexpected response from %s: %d results for %d rows", s.node.base, n, len(batch))
@@ -66,11 +62,7 @@ func (s *rowSender) sendOne(ctx context.Context, row *usageRow) ([]bodies.KeyImp
 	if !row.resetAt.IsZero() {
 		q.Set("reset_at", row.resetAt.Format(time.RFC3339Nano))
 	}
-	var done bodies.KeyImported
-	_, answer, err := s.node.call(ctx, http.MethodPut, "/v1/keys?"+q.Encode(), nil, http.StatusOK)
-	if err == nil {
-		err = s.node.decode(answer, &done)
-	}
+	done, _, err := ask[bodies.KeyImported](ctx, s.node, http.MethodPut, "/v1/keys?"+q.Encode(), nil, http.StatusOK)
 	return []bodies.KeyImported{done}, err
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/spec"
 )
 
 const keysHelp = `Lists the keys of a limit that are in use, with their usage of each rate in the whole cluster.
@@ -75,7 +76,7 @@ func (f *keysFlags) warnUnlessImportable(ctx context.Context, log io.Writer, nam
 	if err != nil {
 		return err
 	}
-	if err := checkImportable(&limit); err != nil {
+	if err := spec.CheckImport(limit.Algorithm, len(limit.Rates), limit.Mode); err != nil {
 		fmt.Fprintf(log, "warning: this is no backup, because `jatah import` rejects %s: %v\n", printable(name), err)
 	}
 	return nil
@@ -121,20 +122,16 @@ func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format
 }
 
 // page fetches one page. It retries while an owner is unresponsive.
-func (f *keysFlags) page(ctx context.Context, limit, cursor string) (page bodies.KeyPage, err error) {
+func (f *keysFlags) page(ctx context.Context, limit, cursor string) (bodies.KeyPage, error) {
 	query := url.Values{"limit": {limit}, "contains": {f.contains}, "cursor": {cursor},
 		"count": {strconv.Itoa(inspect.MaxKeys)}}
 	if f.above != "" {
 		query.Set("above", strings.TrimSuffix(f.above, "%"))
 	}
 	for try := 1; ; try++ {
-		status, answer, err := f.node.call(ctx, http.MethodGet, "/v1/keys?"+query.Encode(), nil, http.StatusOK)
-		if err == nil {
-			err = f.node.decode(answer, &page)
+		page, r, err := ask[bodies.KeyPage](ctx, &f.node, http.MethodGet, "/v1/keys?"+query.Encode(), nil, http.StatusOK)
+		if r.Status != http.StatusServiceUnavailable || try == pageTries {
 			page.RestoreKeys()
-			return page, err
-		}
-		if status != http.StatusServiceUnavailable || try == pageTries {
 			return page, err
 		}
 		select {

@@ -30,11 +30,9 @@ type limitsFlags struct {
 func limitsCommand() *cobra.Command {
 	var f limitsFlags
 	cmd := &cobra.Command{
-		Use:               "limits",
-		Short:             "show the limits of a node, or change one on all nodes",
-		Long:              limitsHelp,
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Use:   "limits",
+		Short: "show the limits of a node, or change one on all nodes",
+		Long:  limitsHelp,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case f.put != "" && f.remove != "":
@@ -44,7 +42,7 @@ func limitsCommand() *cobra.Command {
 			case f.remove != "":
 				return f.removeLimit(cmd.Context(), cmd.OutOrStdout())
 			}
-			return show(cmd.Context(), cmd.OutOrStdout(), &f.node, "/v1/limits", f.asJSON, printLimits)
+			return show(cmd, &f.node, "/v1/limits", f.asJSON, printLimits)
 		},
 	}
 	f.node.register(cmd)
@@ -62,7 +60,7 @@ func printChange(w io.Writer, verb, name string) {
 }
 
 func (f *limitsFlags) removeLimit(ctx context.Context, w io.Writer) error {
-	if _, _, err := f.node.call(ctx, http.MethodDelete, limitPath(f.remove), nil, http.StatusNoContent); err != nil {
+	if _, err := f.node.call(ctx, http.MethodDelete, limitPath(f.remove), nil, http.StatusNoContent); err != nil {
 		return err
 	}
 	// The removal has succeeded, so a failed lookup is no error. Usually the limit is simply gone.

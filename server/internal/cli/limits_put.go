@@ -28,7 +28,7 @@ func (f *limitsFlags) putFile(ctx context.Context, w, log io.Writer) error {
 
 // putLimit sends one limit, and prints what that has changed. The node reports any errors.
 func (f *limitsFlags) putLimit(ctx context.Context, w io.Writer, name string, body json.RawMessage) error {
-	old, err := f.node.exchange(ctx, http.MethodGet, limitPath(name), nil, http.StatusOK)
+	old, err := f.node.call(ctx, http.MethodGet, limitPath(name), nil, http.StatusOK)
 	isNew := old.Status == http.StatusNotFound
 	if err != nil && !isNew {
 		return err
@@ -40,19 +40,19 @@ func (f *limitsFlags) putLimit(ctx context.Context, w io.Writer, name string, bo
 	} else if tag := old.Header.Get("ETag"); tag != "" { // a proxy that compresses may drop it
 		node = node.withHeader("If-Match", tag)
 	}
-	status, answer, err := node.call(ctx, http.MethodPut, limitPath(name), body, http.StatusOK, http.StatusCreated)
+	r, err := node.call(ctx, http.MethodPut, limitPath(name), body, http.StatusOK, http.StatusCreated)
 	switch {
-	case status == http.StatusPreconditionFailed:
+	case r.Status == http.StatusPreconditionFailed:
 		return fmt.Errorf("%s was changed concurrently, so this change was not applied; review it with `jatah limits "+
 			"--json`, and try again", name)
 	case err != nil:
 		return err
 	case f.asJSON:
-		printAnswer(w, answer)
+		printAnswer(w, r.Body)
 	case isNew:
 		printChange(w, "defined", name)
 	default:
-		return printDifferences(w, name, old.Body, answer)
+		return printDifferences(w, name, old.Body, r.Body)
 	}
 	return nil
 }

@@ -28,8 +28,8 @@ func (f *limitsFlags) putList(ctx context.Context, w, log io.Writer, all []defin
 			continue
 		}
 		d.keepMeaning(log)
-		status, answer, err := f.node.call(ctx, http.MethodPut, limitPath(d.name), d.body, http.StatusOK, http.StatusCreated)
-		switch {
+		r, err := f.node.call(ctx, http.MethodPut, limitPath(d.name), d.body, http.StatusOK, http.StatusCreated)
+		switch status := r.Status; {
 		case status == http.StatusBadRequest, status == http.StatusConflict, status == http.StatusRequestEntityTooLarge:
 			rejected++
 			fmt.Fprintf(log, "%s: %s\n", printable(d.name), printable(errtext.Message(err)))
@@ -40,11 +40,11 @@ func (f *limitsFlags) putList(ctx context.Context, w, log io.Writer, all []defin
 		case before[d.name] == nil:
 			printChange(w, "defined", d.name)
 		default:
-			if err := printDifferences(w, d.name, before[d.name], answer); err != nil {
+			if err := printDifferences(w, d.name, before[d.name], r.Body); err != nil {
 				return err
 			}
 		}
-		answers = append(answers, answer)
+		answers = append(answers, r.Body)
 	}
 	if f.asJSON {
 		err = printJSON(w, map[string]any{"limits": answers})

@@ -28,8 +28,6 @@ const (
 // usageError is a command line that cannot be understood.
 type usageError struct{ error }
 
-func (e usageError) Unwrap() error { return e.error }
-
 func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
 
 // exitError ends the process with its own exit code. Without an error, the command has printed its result already.
@@ -68,7 +66,6 @@ func report(cmd *cobra.Command, err error) int {
 	w := cmd.ErrOrStderr()
 	var (
 		exit     exitError
-		usage    usageError
 		problems config.Problems
 	)
 	switch {
@@ -79,7 +76,7 @@ func report(cmd *cobra.Command, err error) int {
 			fmt.Fprintf(w, "jatah: %s\n", printableLines(exit.err.Error()))
 		}
 		return exit.code
-	case errors.As(err, &usage):
+	case errors.As(err, new(usageError)):
 		fmt.Fprintf(w, "%s: %s\nsee: %[1]s -h\n", cmd.CommandPath(), printableLines(err.Error()))
 		return exitUsage
 	case errors.As(err, &problems) && len(problems) > 1:
@@ -126,6 +123,7 @@ func newRoot(envoy daemon.NewEnvoy) *cobra.Command {
 		forgetCommand(), secretCommand(),
 		adviseCommand(), playgroundCommand(), demoCommand(), versionCommand(envoy),
 	)
+	rejectArguments(root)
 	root.InitDefaultCompletionCmd()
 	completion, _, _ := root.Find([]string{"completion"})
 	completion.Args = cobra.ArbitraryArgs

@@ -63,11 +63,7 @@ func encodeBatch(list []*client.Override) (batch []json.RawMessage, _ error) {
 // callBatch returns an outcome for each override of a batch, or an error. The status is that of [api.call].
 func (im *overrideImport) callBatch(ctx context.Context, batch []json.RawMessage) (_ []outcome, status int, _ error) {
 	body := map[string]any{"overrides": batch, "dry_run": im.dryRun, "keep_timed": im.prune}
-	r, err := im.node.exchange(ctx, http.MethodPut, overrideBatchPath, body, http.StatusOK)
-	var answer bodies.OverridesSet
-	if err == nil {
-		err = im.node.decode(r.Body, &answer)
-	}
+	answer, r, err := ask[bodies.OverridesSet](ctx, im.node, http.MethodPut, overrideBatchPath, body, http.StatusOK)
 	if err != nil {
 		return nil, r.Status, err
 	}
@@ -90,22 +86,15 @@ func (im *overrideImport) callBatch(ctx context.Context, batch []json.RawMessage
 
 // sendOne sets an override with a call of its own, and counts it.
 func (im *overrideImport) sendOne(ctx context.Context, o *client.Override) error {
-	status, answer, err := im.node.call(ctx, http.MethodPut, overridesPath, o, http.StatusOK, http.StatusCreated)
-	if status == http.StatusBadRequest || status == http.StatusNotFound {
+	switch set, r, err := im.node.putOverride(ctx, o); {
+	case r.Status == http.StatusBadRequest, r.Status == http.StatusNotFound:
 		im.count(o, outcome{result: bodies.Rejected, reason: errtext.Message(err)})
-		return nil
-	}
-	var set bodies.OverrideSet
-	if err == nil {
-		err = im.node.decode(answer, &set)
-	}
-	if err != nil {
+	case err != nil:
 		return err
+	case r.Status == http.StatusCreated:
+		im.count(o, outcome{result: bodies.Added, normalized: &set.Override})
+	default:
+		im.count(o, outcome{result: bodies.Replaced, normalized: &set.Override})
 	}
-	done := outcome{result: bodies.Replaced, normalized: &set.Override}
-	if status == http.StatusCreated {
-		done.result = bodies.Added
-	}
-	im.count(o, done)
 	return nil
 }

@@ -62,7 +62,7 @@ func (im *overrideImport) remove(ctx context.Context, o client.Override) error {
 	_, t.textPrefix = o.Prefix.(string)
 	t.firstParts = o.Prefix != nil && !t.textPrefix
 	path := overridesPath + t.query() + "&at=" + url.QueryEscape(o.At.Format(time.RFC3339Nano))
-	switch status, _, err := im.node.call(ctx, http.MethodDelete, path, nil, http.StatusOK); status {
+	switch r, err := im.node.call(ctx, http.MethodDelete, path, nil, http.StatusOK); r.Status {
 	case http.StatusOK, http.StatusNotFound: // 404: an earlier attempt has removed it, or someone else
 		im.count(&o, outcome{result: resultRemoved})
 	case http.StatusPreconditionFailed:

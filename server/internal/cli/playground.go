@@ -21,12 +21,10 @@ It needs no node, and loads nothing from the internet.`
 func playgroundCommand() *cobra.Command {
 	var address string
 	cmd := &cobra.Command{
-		Use:               "playground",
-		Short:             "see in a browser what a rate and a burst do",
-		Long:              playgroundHelp,
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE:              func(cmd *cobra.Command, _ []string) error { return servePlayground(cmd, address) },
+		Use:   "playground",
+		Short: "see in a browser what a rate and a burst do",
+		Long:  playgroundHelp,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return servePlayground(cmd, address) },
 	}
 	cmd.Flags().StringVar(&address, "http", "127.0.0.1:8070", "the `address` to listen on; port 0 picks a free one")
 	return cmd

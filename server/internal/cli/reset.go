@@ -24,12 +24,9 @@ func resetCommand() *cobra.Command {
 		ValidArgsFunction: node.completeLimit,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			t := target{limit: args[0], parts: args[1:]}
-			_, answer, err := node.call(cmd.Context(), http.MethodDelete, "/v1/keys"+t.query(), nil, http.StatusOK)
+			path := "/v1/keys" + t.query()
+			reset, _, err := ask[bodies.KeyReset](cmd.Context(), &node, http.MethodDelete, path, nil, http.StatusOK)
 			if err != nil {
-				return err
-			}
-			var reset bodies.KeyReset
-			if err := node.decode(answer, &reset); err != nil {
 				return err
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "Under %s, %s is full again. This cannot be undone.\n",

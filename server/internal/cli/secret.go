@@ -34,17 +34,14 @@ func secretCommand() *cobra.Command {
 		SuggestFor: []string{"key"},
 		Short:      "generate and rotate the cluster's secrets",
 		Long:       secretHelp,
-		Args:       cobra.ArbitraryArgs,
 		RunE:       needsSubcommand,
 	}
 	f.node.register(cmd)
 	cmd.PersistentFlags().StringVar(&f.file, "file", "", "`name` of a file of secrets, as for secret_file")
 	add := func(name, summary string, run func(context.Context, io.Writer) error) {
 		cmd.AddCommand(&cobra.Command{
-			Use:               name,
-			Short:             summary,
-			Args:              noArguments,
-			ValidArgsFunction: cobra.NoFileCompletions,
+			Use:   name,
+			Short: summary,
 			RunE: func(cmd *cobra.Command, _ []string) error {
 				return run(cmd.Context(), cmd.OutOrStdout())
 			},

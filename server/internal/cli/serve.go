@@ -23,11 +23,9 @@ func serveCommand(envoy daemon.NewEnvoy) *cobra.Command {
 	var given settings
 	var path, level, format string
 	cmd := &cobra.Command{
-		Use:               "serve",
-		Short:             "run a node",
-		Long:              serveHelp,
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Use:   "serve",
+		Short: "run a node",
+		Long:  serveHelp,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			log, err := newLogger(cmd.ErrOrStderr(), format, level)
 			if err != nil {

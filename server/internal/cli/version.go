@@ -23,10 +23,8 @@ func version() string { return cmp.Or(stamped, buildinfo.Version(), buildinfo.Un
 func versionCommand(envoy daemon.NewEnvoy) *cobra.Command {
 	var withLicenses bool
 	cmd := &cobra.Command{
-		Use:               "version",
-		Short:             "print the version",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Use:   "version",
+		Short: "print the version",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			line := fmt.Sprintf("jatah %s, %s", version(), runtime.Version())
 			if envoy == nil {
