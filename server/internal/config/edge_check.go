@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/lib/clientip"
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/decode"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/lib/userinput"
@@ -228,10 +229,7 @@ func (l *loader) findLimit(name string, n decode.Node) (spec.Spec, bool) {
 	if l.problems.tooMany() {
 		return spec.Spec{}, false
 	}
-	var names []string
-	for _, limit := range l.limits {
-		names = append(names, limit.Name)
-	}
+	names := convert.All(l.limits, func(limit spec.Spec) string { return limit.Name })
 	advice := suggest(missing, names, "define it under limits")
 	if len(l.cfg.Node.Servers) > 0 {
 		advice += "; a rule needs a default here even if the servers define the limit, because they may be down"

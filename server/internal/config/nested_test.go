@@ -14,7 +14,7 @@ func TestWhatIsNestedWithoutEndIsRejected(t *testing.T) {
 		"limits: " + strings.Repeat(`["]",`, 100_000),
 	} {
 		doc := Document{Name: "f.yaml", Data: []byte(text)}
-		_, asMain := merge(&doc, nil, nil).finish()
+		_, asMain := merge(doc.parse(), nil, nil).finish()
 		_, asLimits := merge(nil, nil, nil, doc).finish()
 		for _, err := range []error{asMain, asLimits} {
 			expectError(t, text, err, "lists and groups are nested")

@@ -47,7 +47,6 @@ func (l *loader) readSecretFile(file credentialFile) {
 		l.problem(at, secretFilePath, "%v%s", file.err, adviceFor(file.err, remedy))
 		return
 	}
-	var err error
 	secrets, err := nodeconfig.ParseSecrets(file.data)
 	l.setSecrets(secrets)
 	if err != nil {

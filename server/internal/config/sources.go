@@ -113,7 +113,7 @@ func (s *Sources) readMain() {
 }
 
 func (s *Sources) merge(main *parsedYAML, limitFiles ...Document) *loader {
-	l := mergeParsed(main, s.environ, s.flags, limitFiles...)
+	l := merge(main, s.environ, s.flags, limitFiles...)
 	if s.limitsOnly {
 		l.keepOnlyLimits(s.path)
 	}

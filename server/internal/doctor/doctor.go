@@ -9,6 +9,7 @@ import (
 	"fmt"
 
 	"github.com/jatah-io/jatah/httpapi/bodies"
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/server/internal/config"
 )
 
@@ -35,14 +36,11 @@ func Notef(check, advice, format string, args ...any) Finding {
 }
 
 // Invalid returns one finding for each validation error from config.Sources.Config or [Preflight].
-func Invalid(err error) (all []Finding) {
+func Invalid(err error) []Finding {
 	const advice = "Correct the configuration, and verify it with jatah check."
-	var problems config.Problems
-	if !errors.As(err, &problems) {
+	problems, ok := errors.AsType[config.Problems](err)
+	if !ok {
 		return []Finding{Problemf("config", advice, "%v", err)}
 	}
-	for _, problem := range problems {
-		all = append(all, Problemf("config", advice, "%v", problem))
-	}
-	return all
+	return convert.All(problems, func(p config.Problem) Finding { return Problemf("config", advice, "%v", p) })
 }

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/decode"
 	"github.com/jatah-io/jatah/internal/lib/userinput"
 )
@@ -13,44 +14,22 @@ import (
 // JSON writes a value of a [File] so that package decode reads the same from both. Repeated keys stay, for that package
 // to report.
 func JSON(v decode.Value) ([]byte, *Problem) {
-	var w jsonWriter
-	w.write(v)
-	return w.out, w.problem
-}
-
-type jsonWriter struct {
-	out     []byte
-	problem *Problem
-}
-
-func (w *jsonWriter) write(v decode.Value) {
-	switch v.Shape {
-	case decode.Unsupported:
-		w.problem = &Problem{PlaceOf(v), "this is " + v.Text}
-	case decode.Sequence:
-		w.out = append(w.out, '[')
-		for i, item := range v.Items {
-			w.separate(i)
-			w.write(item)
+	var problem *Problem
+	var encode func(decode.Value) string
+	encode = func(v decode.Value) string {
+		switch v.Shape {
+		case decode.Unsupported:
+			problem = &Problem{PlaceOf(v), "this is " + v.Text}
+		case decode.Sequence:
+			return "[" + strings.Join(convert.All(v.Items, encode), ",") + "]"
+		case decode.Group:
+			member := func(m decode.Member) string { return quote(m.Name.Text) + ":" + encode(m.Value) }
+			return "{" + strings.Join(convert.All(v.Members, member), ",") + "}"
 		}
-		w.out = append(w.out, ']')
-	case decode.Group:
-		w.out = append(w.out, '{')
-		for i, member := range v.Members {
-			w.separate(i)
-			w.out = append(append(w.out, quote(member.Name.Text)...), ':')
-			w.write(member.Value)
-		}
-		w.out = append(w.out, '}')
-	default:
-		w.out = append(w.out, scalarJSON(v)...)
+		return scalarJSON(v)
 	}
-}
-
-func (w *jsonWriter) separate(index int) {
-	if index > 0 {
-		w.out = append(w.out, ',')
-	}
+	text := encode(v)
+	return []byte(text), problem
 }
 
 // scalarJSON respells the numbers that JSON lacks, such as +5 and .5. One that decode would reject becomes a string.

@@ -41,8 +41,8 @@ func (p *parser) checkCredentials() {
 				continue
 			}
 			reported[id] = true
-			p.problems = append(p.problems, Problem{r.Place, fmt.Sprintf("%q seems to be a credential, and its values "+
-				"appear in the dashboard, the HTTP API, logs and state files: write hashed: true beside key: %[1]s, "+
+			p.problems = append(p.problems, Problem{Place: r.Place, Text: fmt.Sprintf("%q seems to be a credential, and its "+
+				"values appear in the dashboard, the HTTP API, logs and state files: write hashed: true beside key: %[1]s, "+
 				"or hashed: false if operators may see them", entry.Key)})
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/model"
 )
 
@@ -30,7 +31,8 @@ const MaxEntries = 32
 // Entry is one key and value of a descriptor.
 type Entry struct{ Key, Value string }
 
-// Unit is the length of a window. The numbers are those of Envoy's protocol. Zero is no unit.
+// Unit is the length of a window. The numbers are those of Envoy's protocol. Zero is no unit. Check a unit that comes
+// from a call with Valid before any other use.
 type Unit int32
 
 // The units. Windows count from the Unix epoch, not by the calendar.
@@ -54,21 +56,11 @@ var (
 // Valid reports whether u is one of the units.
 func (u Unit) Valid() bool { return u >= Second && u <= Week }
 
-// String returns a name such as "minute", or "" if u is not valid.
-func (u Unit) String() string {
-	if !u.Valid() {
-		return ""
-	}
-	return unitNames[u]
-}
+// String returns a name such as "minute".
+func (u Unit) String() string { return unitNames[u] }
 
-// Duration returns the length of a window, or 0 if u is not valid.
-func (u Unit) Duration() time.Duration {
-	if !u.Valid() {
-		return 0
-	}
-	return unitLengths[u]
-}
+// Duration returns the length of a window.
+func (u Unit) Duration() time.Duration { return unitLengths[u] }
 
 // parseUnit ignores the case. It returns 0 for an unknown name.
 func parseUnit(name string) Unit {
@@ -150,17 +142,8 @@ func (s *Set) Rules() []RateLimit {
 	if s == nil {
 		return nil
 	}
-	rules := make([]RateLimit, len(s.rules))
-	for i, r := range s.rules {
-		rules[i] = *r
-	}
-	return rules
+	return convert.All(s.rules, func(r *RateLimit) RateLimit { return *r })
 }
 
 // Warnings lists the parts of the files that are allowed but have no effect.
-func (s *Set) Warnings() []Problem {
-	if s == nil {
-		return nil
-	}
-	return slices.Clone(s.warnings)
-}
+func (s *Set) Warnings() []Problem { return slices.Clone(s.warnings) }
