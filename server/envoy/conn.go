@@ -38,23 +38,13 @@ func (l listener) Accept() (net.Conn, error) {
 	}
 	pooled, ok := nc.(*connections.Conn)
 	if !ok {
-		pooled = l.server.ownPool().Admit(nc, connections.Envoy)
+		pooled = l.server.port.ownPool().Admit(nc, connections.Envoy)
 	}
 	tcp, isTCP := nc.RemoteAddr().(*net.TCPAddr)
 	c := &conn{Conn: pooled, pooled: pooled, port: &l.server.port, hold: pooled.Hold(), calls: newCalls()}
 	c.trusted = !isTCP || tcp.IP.IsLoopback()
 	c.open()
 	return c, nil
-}
-
-func (s *Server) ownPool() *connections.Pool {
-	p := &s.port
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.ownPool == nil {
-		p.ownPool = connections.New(connections.Config{Logger: s.cfg.Logger})
-	}
-	return p.ownPool
 }
 
 // conn is a client's connection. It counts the memory of its calls against the pool, and ends if a call is too slow.

@@ -51,15 +51,15 @@ const (
 	streamWorkers = 64
 )
 
-// port is the part of a Server that listens. The zero value has not served yet.
+// port is the part of a Server that listens.
 type port struct {
 	auth    atomic.Pointer[Auth]
 	leaving atomic.Bool
-	warned  atomic.Int64 // when the last warning was logged, in Unix seconds
+	warned  atomic.Int64             // when the last warning was logged, in Unix seconds
+	ownPool func() *connections.Pool // for connections whose listener has no pool
 
 	mu      sync.Mutex
-	grpc    *grpc.Server      // made by the first Serve
-	ownPool *connections.Pool // for connections whose listener has no pool
+	grpc    *grpc.Server // made by the first Serve
 	conns   map[*conn]struct{}
 	stopped bool
 }

@@ -19,7 +19,6 @@ import (
 var (
 	ErrNoRequests = errors.New("the log has no requests")
 	ErrNoClients  = errors.New("the log does not name the clients")
-	ErrNoRate     = errors.New("only a limit with a rate can be replayed")
 )
 
 // outliersOfKind is how many outliers of each kind a report names.
@@ -31,11 +30,6 @@ func Run(sources []accesslog.Source, o Options) (*Report, error) {
 }
 
 func run(sources []accesslog.Source, o Options, maxLive int) (*Report, error) {
-	for _, rule := range o.Limits {
-		if len(rule.Spec().Rates) == 0 {
-			return nil, fmt.Errorf("limit %s: %w", rule, ErrNoRate)
-		}
-	}
 	s, err := newSpool(maxLive)
 	if err != nil {
 		return nil, err

@@ -168,8 +168,4 @@ func TestEveryRateAlgorithmIsReplayed(t *testing.T) {
 			t.Errorf("%s denies %d, want %d; error %v", limit, r.Trials[1].Requests, denied, err)
 		}
 	}
-	_, err := Run(sourcesOf(log), Options{Limits: rulesOf(t, "algorithm=concurrency,max=3")})
-	if !errors.Is(err, ErrNoRate) {
-		t.Errorf("error %v, want ErrNoRate", err)
-	}
 }

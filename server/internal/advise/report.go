@@ -17,7 +17,7 @@ const (
 type Options struct {
 	Key    string          // ByAddress (also ""), ByAccount, or the name of a field of the log
 	Path   string          // only requests whose path begins with this count
-	Limits []*bucket.Meter // rate limits to try beside the proposal
+	Limits []*bucket.Meter // limits to try beside the proposal; each must have a rate
 	Format string          // see accesslog.Options
 
 	// These identify clients, like the fields of the same names in jatah.Config.

@@ -7,12 +7,13 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"github.com/jatah-io/jatah/core/inspector/display"
 )
 
 // WriteText writes the report for a terminal.
 func (r *Report) WriteText(w io.Writer) error {
-	var text strings.Builder
-	table := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
+	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	r.writeLog(table)
 	r.writeUsers(table)
 	r.writeProposal(table)
@@ -20,11 +21,7 @@ func (r *Report) WriteText(w io.Writer) error {
 	for _, warning := range r.Warnings {
 		fmt.Fprintf(table, "\nWarning: %s\n", strings.ReplaceAll(warning, ". ", ".\n  "))
 	}
-	if err := table.Flush(); err != nil {
-		return err
-	}
-	_, err := io.WriteString(w, text.String())
-	return err
+	return table.Flush()
 }
 
 func (r *Report) writeLog(w io.Writer) {
@@ -99,12 +96,7 @@ var kindWords = map[Kind]string{
 	"": "normal", Shared: "many accounts", Failing: "many failures", Steady: "steady pace", Heavy: "high rate",
 }
 
-func count(n int64, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
+func count(n int64, noun string) string { return display.Plural(n, noun) }
 
 func durationText(d time.Duration) string {
 	switch {

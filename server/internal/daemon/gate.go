@@ -1,9 +1,10 @@
 package daemon
 
 import (
-	"encoding/json"
 	"net/http"
 	"sync/atomic"
+
+	"github.com/jatah-io/jatah/server/internal/webui"
 )
 
 // gate answers for the API while the node joins or leaves. /healthz returns 200 from the start. /readyz returns 503
@@ -36,11 +37,6 @@ func (g *gate) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // notReady answers with the problem that the API gives when it is not ready.
 func notReady(w http.ResponseWriter, detail string) {
-	w.Header().Set("Content-Type", "application/problem+json")
 	w.Header().Set("Retry-After", "1")
-	w.WriteHeader(http.StatusServiceUnavailable)
-	_ = json.NewEncoder(w).Encode(map[string]any{
-		"type": "urn:jatah:problem:not-ready", "title": http.StatusText(http.StatusServiceUnavailable),
-		"status": http.StatusServiceUnavailable, "detail": detail,
-	}) // fails only if the caller is gone
+	webui.WriteProblem(w, "not-ready", http.StatusServiceUnavailable, detail)
 }

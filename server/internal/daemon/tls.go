@@ -109,13 +109,11 @@ func (c *certificates) remind(now time.Time) {
 
 // run reminds each day until ctx ends.
 func (c *certificates) run(ctx context.Context) {
-	ticker := time.NewTicker(reminder)
-	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case now := <-ticker.C:
+		case now := <-time.After(reminder):
 			c.remind(now)
 		}
 	}

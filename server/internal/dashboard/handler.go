@@ -3,10 +3,8 @@ package dashboard
 import (
 	"embed"
 	"net/http"
-	"sync"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/lib/web"
 	"github.com/jatah-io/jatah/server/internal/webui"
 )
 
@@ -28,8 +26,6 @@ type Handler struct {
 	mux     *http.ServeMux
 	assets  map[string]webui.File
 	slots   chan struct{}
-	closed  chan struct{}
-	close   sync.Once
 }
 
 // New makes the handler for a node and begins to sample its counters. Close it before the node.
@@ -38,7 +34,7 @@ type Handler struct {
 // needs package httpapi at the same address.
 func New(node *jatah.Node) *Handler {
 	h := &Handler{node: node, sampler: newSampler(node), mux: http.NewServeMux(), assets: webui.Files(embedded),
-		slots: make(chan struct{}, maxStreams), closed: make(chan struct{})}
+		slots: make(chan struct{}, maxStreams)}
 	h.mux.HandleFunc("GET "+Page, func(w http.ResponseWriter, r *http.Request) { h.asset(w, r, "index.html") })
 	h.mux.HandleFunc("GET "+Assets, func(w http.ResponseWriter, r *http.Request) { h.asset(w, r, r.PathValue("file")) })
 	h.mux.HandleFunc("GET "+Stream, webui.Uncached(h.stream))
@@ -49,10 +45,7 @@ func New(node *jatah.Node) *Handler {
 
 // Close ends all streams and the sampling. Open streams would delay a server's shutdown, so register it with
 // srv.RegisterOnShutdown(h.Close). It is safe to call twice.
-func (h *Handler) Close() {
-	h.close.Do(func() { close(h.closed) })
-	h.sampler.stop()
-}
+func (h *Handler) Close() { h.sampler.stop() }
 
 // ServeHTTP answers one request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.ServeHTTP(w, r) }
@@ -69,13 +62,5 @@ func (h *Handler) asset(w http.ResponseWriter, r *http.Request, name string) {
 }
 
 func notFound(w http.ResponseWriter) {
-	writeProblem(w, "unknown-path", http.StatusNotFound, "Page not found; the dashboard is at /.")
-}
-
-func writeProblem(w http.ResponseWriter, slug string, status int, detail string) {
-	w.Header().Set("Content-Type", web.ProblemContentType)
-	w.Header().Set("X-Content-Type-Options", "nosniff")
-	w.WriteHeader(status)
-	// An error means that the client is gone.
-	_, _ = w.Write(append(web.AppendProblem(nil, slug, status, detail), "}\n"...))
+	webui.WriteProblem(w, "unknown-path", http.StatusNotFound, "Page not found; the dashboard is at /.")
 }

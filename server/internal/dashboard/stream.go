@@ -1,15 +1,17 @@
 package dashboard
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/jatah-io/jatah/server/internal/webui"
 )
 
 const (
@@ -27,7 +29,7 @@ const (
 func (h *Handler) stream(w http.ResponseWriter, r *http.Request) {
 	v, invalid := readView(r, "scope", "find", "limit")
 	if invalid != "" {
-		writeProblem(w, "bad-query", http.StatusBadRequest, invalid)
+		webui.WriteProblem(w, "bad-query", http.StatusBadRequest, invalid)
 		return
 	}
 	select {
@@ -35,7 +37,7 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) {
 		defer func() { <-h.slots }()
 	default:
 		w.Header().Set("Retry-After", "10")
-		writeProblem(w, "too-many-streams", http.StatusServiceUnavailable, "There are "+strconv.Itoa(maxStreams)+
+		webui.WriteProblem(w, "too-many-streams", http.StatusServiceUnavailable, "There are "+strconv.Itoa(maxStreams)+
 			" dashboards open at this node; close some, or use another node.")
 		return
 	}
@@ -61,13 +63,12 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) {
 
 // follow sends new frames until the page or the handler is closed.
 func (h *Handler) follow(out *http.ResponseController, w http.ResponseWriter, r *http.Request, f *feed, v view) {
-	quiet := time.NewTicker(heartbeat)
-	defer quiet.Stop()
+	quiet := time.Tick(heartbeat)
 	var seen uint64
 	for {
 		next := f.wait() // before the frame, so that none is missed
 		var err error
-		if fr, ok := h.frame(f, v, h.sampler.missingIn(v.scope)); ok {
+		if fr, ok := h.frame(f, v); ok {
 			for _, e := range h.node.Inspect().Events(seen) {
 				seen = e.Seq
 				fr.Events = append(fr.Events, event{e.Seq, e.Time.UnixMilli(), e.Kind, e.Node, e.Text, e.Warn})
@@ -78,11 +79,11 @@ func (h *Handler) follow(out *http.ResponseController, w http.ResponseWriter, r 
 			select {
 			case <-next:
 				waiting = false
-			case <-quiet.C:
+			case <-quiet:
 				err = write(out, w, []byte(": still here\n\n"))
 			case <-r.Context().Done():
 				return
-			case <-h.closed:
+			case <-h.sampler.ctx.Done():
 				_ = send(out, w, "end", struct{}{}) // it ends either way
 				return
 			}
@@ -94,13 +95,11 @@ func (h *Handler) follow(out *http.ResponseController, w http.ResponseWriter, r 
 }
 
 func send(out *http.ResponseController, w http.ResponseWriter, name string, v any) error {
-	var b bytes.Buffer
-	b.WriteString("event: " + name + "\ndata: ")
-	if err := json.NewEncoder(&b).Encode(v); err != nil { // on one line
+	data, err := json.Marshal(v) // on one line
+	if err != nil {
 		return err
 	}
-	b.WriteByte('\n')
-	return write(out, w, b.Bytes())
+	return write(out, w, fmt.Appendf(nil, "event: %s\ndata: %s\n\n", name, data))
 }
 
 func write(out *http.ResponseController, w http.ResponseWriter, b []byte) error {
@@ -117,7 +116,7 @@ func write(out *http.ResponseController, w http.ResponseWriter, b []byte) error 
 func (h *Handler) history(w http.ResponseWriter, r *http.Request) {
 	v, invalid := readView(r, "scope", "limit")
 	if invalid != "" {
-		writeProblem(w, "bad-query", http.StatusBadRequest, invalid)
+		webui.WriteProblem(w, "bad-query", http.StatusBadRequest, invalid)
 		return
 	}
 	f, done := h.sampler.watch(v.scope)

@@ -7,11 +7,11 @@ import (
 	"crypto/sha256"
 	"embed"
 	"encoding/base64"
-	"io/fs"
 	"net/http"
 	"path"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/lib/web"
 	"github.com/jatah-io/jatah/server/internal/uplot"
 )
 
@@ -37,16 +37,9 @@ func Files(page embed.FS) map[string]File {
 	bodies := map[string][]byte{"uplot.js": []byte(uplot.Script), "uplot.css": []byte(uplot.Style),
 		"uplot-license.txt": []byte(uplot.License)}
 	for _, embedded := range []embed.FS{shared, page} {
-		files, err := fs.ReadDir(embedded, "assets")
-		if err != nil {
-			panic(err) // Embedded files are always readable.
-		}
+		files, _ := embedded.ReadDir("assets") // Embedded files are always readable.
 		for _, f := range files {
-			body, err := embedded.ReadFile("assets/" + f.Name())
-			if err != nil {
-				panic(err)
-			}
-			bodies[f.Name()] = body
+			bodies[f.Name()], _ = embedded.ReadFile("assets/" + f.Name())
 		}
 	}
 	all := map[string]File{}
@@ -77,6 +70,15 @@ func Uncached(serve http.HandlerFunc) http.HandlerFunc {
 		w.Header().Set("Cache-Control", "no-store")
 		serve(w, r)
 	}
+}
+
+// WriteProblem answers with an error in the format of the HTTP API.
+func WriteProblem(w http.ResponseWriter, slug string, status int, detail string) {
+	w.Header().Set("Content-Type", web.ProblemContentType)
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.WriteHeader(status)
+	// An error means that the client is gone.
+	_, _ = w.Write(append(web.AppendProblem(nil, slug, status, detail), "}\n"...))
 }
 
 func setSecurityHeaders(head http.Header) {

@@ -79,14 +79,8 @@ func (f *format) cutHost(start []byte) (host, address []byte, ok bool) {
 // cutQuoted returns the quoted text that follows a leading space, with its escapes, and the rest. Without such a
 // text, both are nil.
 func cutQuoted(b []byte) (text, rest []byte) {
-	b, ok := bytes.CutPrefix(b, []byte(` "`))
-	for i := 0; ok && i < len(b); i++ {
-		switch b[i] {
-		case '\\':
-			i++
-		case '"':
-			return b[:i], b[i+1:]
-		}
+	if b, ok := bytes.CutPrefix(b, []byte(" ")); ok {
+		text, rest, _ = quoted(b)
 	}
-	return nil, nil
+	return text, rest
 }
