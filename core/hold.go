@@ -17,9 +17,8 @@ import (
 // Hold has the tokens and permits of work in progress. See jatah.Hold. The zero value is ready for one call of Take. A
 // caller that corrects the costs by itself can leave the Hold on its stack, and keep only Permits and the receipts.
 type Hold struct {
-	Permits *Permits
-
 	node    *Node
+	permits *Permits
 	takes   []heldTake
 	chains  chains
 	takenAt clock.Instant
@@ -52,7 +51,7 @@ func (n *Node) Hold(ctx context.Context, reqs []Request, decided Decided) (*Hold
 	if !result.OK {
 		return nil, result
 	}
-	h.Permits.expireWithout(h)
+	h.permits.expireWithout(h)
 	return h, result
 }
 
@@ -86,7 +85,7 @@ func (h *Hold) Take(ctx context.Context, reqs []Request, failOpen bool, decided 
 		if skipped := failOpen && MayFailOpen(d.Err); d.OK || skipped {
 			continue
 		}
-		h.Permits.Release()
+		h.permits.Release()
 		if tokensFirst {
 			h.refundAll(ctx, decided)
 		}
@@ -97,7 +96,7 @@ func (h *Hold) Take(ctx context.Context, reqs []Request, failOpen bool, decided 
 	}
 	if !tokensFirst {
 		if result = h.takeTokens(ctx, tokens, failOpen, decided); !result.OK {
-			h.Permits.Release()
+			h.permits.Release()
 		}
 	}
 	return result
@@ -135,7 +134,7 @@ func (h *Hold) acquire(ctx context.Context, r Request) Decision {
 	}
 	p, d := r.Limiter.Acquire(ctx, r.Key, 0)
 	if p != nil { // a limit in dry run may admit without one
-		h.Permits = h.Permits.with(p, r.Limiter)
+		h.permits = h.permits.with(p, r.Limiter)
 	}
 	return d
 }
@@ -148,6 +147,9 @@ func (h *Hold) refundAll(ctx context.Context, decided Decided) {
 		}
 	}
 }
+
+// Permits returns the permits of the Hold. It is no field, because jatah.Hold would expose one.
+func (h *Hold) Permits() *Permits { return h.permits }
 
 // Receipt returns the receipt of the i-th request, or the zero value for a permit.
 func (h *Hold) Receipt(i int) Receipt {
@@ -164,7 +166,7 @@ func (h *Hold) Settle(ctx context.Context, actual map[string]int64) (err error) 
 		return nil
 	}
 	// The permits go last, so that the work that gets them next finds the corrected balance.
-	defer h.Permits.Release()
+	defer h.permits.Release()
 	if len(actual) == 0 {
 		return nil
 	}

@@ -56,7 +56,7 @@ func (r *Registry) ImportOverrides(
 		return nil
 	})
 	if err == nil {
-		err = r.afterSet(ctx, limit, changed, names)
+		err = r.afterSet(ctx, limit, changed, names, 0)
 	}
 	return results, err
 }

@@ -21,9 +21,11 @@ import (
 
 // SetOverride sets overrides on all nodes.
 func (r *Registry) SetOverride(ctx context.Context, limit string, overrides ...spec.Override) error {
+	began := time.Now()
 	for _, err := range r.inspector.UnmatchedBlocks(ctx, limit, overrides, false) {
 		return err
 	}
+	waited := time.Since(began)
 	names, err := r.changeOverrides(limit, audit.Actor(ctx, r.parts.Name), func(d *overrideDraft) error {
 		for _, o := range overrides {
 			name, next, err := d.check(o)
@@ -37,11 +39,13 @@ func (r *Registry) SetOverride(ctx context.Context, limit string, overrides ...s
 	if err != nil {
 		return err
 	}
-	return r.afterSet(ctx, limit, overrides, names)
+	return r.afterSet(ctx, limit, overrides, names, waited)
 }
 
 // afterSet logs that overrides were set under some names of the register, and delivers those.
-func (r *Registry) afterSet(ctx context.Context, limit string, overrides []spec.Override, names []string) error {
+func (r *Registry) afterSet(
+	ctx context.Context, limit string, overrides []spec.Override, names []string, waited time.Duration,
+) error {
 	if len(names) == 0 {
 		return nil
 	}
@@ -53,7 +57,7 @@ func (r *Registry) afterSet(ctx context.Context, limit string, overrides []spec.
 		change = overrideChange(audit.OverrideSet, limit, overrides[0])
 	}
 	r.inspector.NoteChange(ctx, change)
-	return r.deliver(ctx, limit, names)
+	return r.deliver(ctx, limit, names, waited)
 }
 
 // An overrideDraft collects the new entries of one limit. It is valid while r.mu is held.

@@ -28,7 +28,7 @@ func (r *Registry) Publish(ctx context.Context, l spec.Spec) (*hybrid.Limiter, e
 		return nil, err
 	}
 	limiter, _ := r.Lookup(l.Name)
-	return limiter, r.deliver(ctx, l.Name, []string{l.Name})
+	return limiter, r.deliver(ctx, l.Name, []string{l.Name}, 0)
 }
 
 // isPublished reports whether l is the latest published definition of its name. The caller holds r.mu.

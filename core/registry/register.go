@@ -133,13 +133,14 @@ func timeoutFor(names []string) time.Duration {
 	return announceTimeout * time.Duration(1+len(names)/namesPerTimeout)
 }
 
-// deliver announces a caller's change, and returns the error of Confirm.
-func (r *Registry) deliver(ctx context.Context, limit string, names []string) error {
+// deliver announces a caller's change, and returns the error of Confirm. The time that the caller has waited for other
+// members already counts toward the timeout, up to half of it, so that a silent member does not cost that time twice.
+func (r *Registry) deliver(ctx context.Context, limit string, names []string, waited time.Duration) error {
 	defer logging.Await(ctx, r.parts.Logger) // for the audit line; last, so that a blocked log delays only this caller
 	if r.parts.Cluster == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeoutFor(names))
+	ctx, cancel := context.WithTimeout(ctx, timeoutFor(names)-min(waited, announceTimeout/2))
 	defer cancel()
 	err := r.Confirm(ctx, names...)
 	r.announce(ctx, limit, names)
@@ -173,7 +174,7 @@ func (r *Registry) removeEntry(ctx context.Context, limit, name string, remove f
 	if err != nil {
 		return err
 	}
-	return r.deliver(ctx, limit, []string{name})
+	return r.deliver(ctx, limit, []string{name}, 0)
 }
 
 // announce tells the other members of a change to some names of the register.
