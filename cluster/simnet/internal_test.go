@@ -67,7 +67,7 @@ func TestStreamsAreForgotten(t *testing.T) {
 			defer n.mu.Unlock()
 			expect.Equal(t, what+": pipes", len(n.pipes), 0)
 			expect.Equal(t, what+": open ends", len(ta.conns)+len(tb.conns), 0)
-			expect.Equal(t, what+": events", len(n.queue.heap), 0)
+			expect.Equal(t, what+": events", len(n.queue), 0)
 			expect.Equal(t, what+": timer", n.timerAt, idle)
 		})
 	}

@@ -74,17 +74,18 @@ type Network struct {
 	epoch time.Time
 
 	// mu guards everything and is never held during a wait. A goroutine that waits for a mutex stops a bubble's clock.
-	mu       sync.Mutex
-	hosts    map[string]*Transport
-	links    map[Link]*link
-	defaults Conditions
-	isolated map[string]bool
-	pipes    map[*pipe]struct{} // directions of open streams
-	queue    queue
-	timer    *time.Timer
-	timerAt  time.Duration // when timer fires, since epoch; idle if it does not
-	ports    int           // the last ephemeral port allocated
-	closed   bool
+	mu        sync.Mutex
+	hosts     map[string]*Transport
+	links     map[Link]*link
+	defaults  Conditions
+	isolated  map[string]bool
+	pipes     map[*pipe]struct{} // directions of open streams
+	queue     queue
+	timer     *time.Timer
+	timerAt   time.Duration // when timer fires, since epoch; idle if it does not
+	ports     int           // the last ephemeral port allocated
+	scheduled uint64        // counts the events
+	closed    bool
 }
 
 // New makes a network without hosts or faults. Every link has [DefaultDelay]. With the same seed and conditions, the
@@ -129,10 +130,7 @@ func (n *Network) Set(c Conditions) error {
 	if err := c.validate(); err != nil {
 		return err
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.defaults = c
-	n.advanceAll()
+	n.change(func() { n.defaults = c })
 	return nil
 }
 
@@ -141,19 +139,22 @@ func (n *Network) SetLink(from, to string, c Conditions) error {
 	if err := c.validate(); err != nil {
 		return err
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.link(from, to).own = &c
-	n.advanceAll()
+	n.change(func() { n.link(from, to).own = &c })
 	return nil
 }
 
 // UnsetLink undoes SetLink: the link has the network's conditions again.
-func (n *Network) UnsetLink(from, to string) {
+func (n *Network) UnsetLink(from, to string) { n.change(func() { n.link(from, to).own = nil }) }
+
+// change changes the links, and resumes the streams that can now go on.
+func (n *Network) change(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.link(from, to).own = nil
-	n.advanceAll()
+	f()
+	for p := range n.pipes {
+		n.advance(p)
+		p.wake() // A writer may be waiting for the path too.
+	}
 }
 
 // Cut drops all packets in one direction, including those in flight, until [Network.Mend] or [Network.Heal]. Packets in
@@ -166,12 +167,7 @@ func (n *Network) Cut(from, to string) {
 }
 
 // Mend undoes a Cut of the same direction.
-func (n *Network) Mend(from, to string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.link(from, to).cut = false
-	n.advanceAll()
-}
+func (n *Network) Mend(from, to string) { n.change(func() { n.link(from, to).cut = false }) }
 
 // Partition cuts both directions between all addresses of different groups. Links that are already cut stay cut. An
 // address in no group keeps all its links.
@@ -198,54 +194,39 @@ func (n *Network) Isolate(addr string) {
 }
 
 // Reconnect undoes Isolate for one address. Links that were cut individually stay cut.
-func (n *Network) Reconnect(addr string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	delete(n.isolated, canonical(addr))
-	n.advanceAll()
-}
+func (n *Network) Reconnect(addr string) { n.change(func() { delete(n.isolated, canonical(addr)) }) }
 
 // Heal undoes every Cut, Partition and Isolate. It does not affect conditions or paused hosts.
 func (n *Network) Heal() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, l := range n.links {
-		l.cut = false
-	}
-	clear(n.isolated)
-	n.advanceAll()
+	n.change(func() {
+		for _, l := range n.links {
+			l.cut = false
+		}
+		clear(n.isolated)
+	})
 }
 
 // Pause makes a host look like a stopped process. Packets for it wait in its bounded socket buffer, and its streams
 // block. Its goroutines keep running, but the packets that they send are dropped. Pause does nothing if the host is
 // missing or already paused.
-func (n *Network) Pause(addr string) {
+func (n *Network) Pause(addr string) { n.atHost(addr, func(t *Transport) { t.paused = true }) }
+
+// atHost calls f with the host at an address, if there is one.
+func (n *Network) atHost(addr string, f func(*Transport)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if t := n.hosts[canonical(addr)]; t != nil {
-		t.paused = true
+		f(t)
 	}
 }
 
 // Resume ends a Pause, if there is one. The host receives all waiting packets at once.
-func (n *Network) Resume(addr string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if t := n.hosts[canonical(addr)]; t != nil && t.paused {
-		t.resume()
-	}
-}
+func (n *Network) Resume(addr string) { n.atHost(addr, (*Transport).resume) }
 
 // Crash makes a host look like a killed process. Its streams are reset, its transport fails, and connections to it are
 // refused. Call Isolate first to model a power failure, where nothing responds. The node's goroutines keep running, so
 // close the node afterwards. Crash does nothing if the address has no host.
-func (n *Network) Crash(addr string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if t := n.hosts[canonical(addr)]; t != nil {
-		t.shutdown()
-	}
-}
+func (n *Network) Crash(addr string) { n.atHost(addr, (*Transport).shutdown) }
 
 // Close crashes all hosts and rejects new ones. It is idempotent and leaves no goroutine behind.
 func (n *Network) Close() error {

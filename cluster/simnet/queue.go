@@ -1,7 +1,10 @@
 package simnet
 
 import (
+	"cmp"
+	"container/heap"
 	"math"
+	"slices"
 	"time"
 )
 
@@ -17,72 +20,40 @@ type event struct {
 	pipe *pipe  // of a stream, else nil
 }
 
-// queue is a binary heap of events, the earliest first. One queue with one timer keeps arrivals in exact order.
+// queue is a [heap.Interface] of events, the earliest first. One queue with one timer keeps arrivals in exact order.
 // Separate timers for the same moment would fire in any order.
-type queue struct {
-	heap []event
-	seq  uint64
+type queue []*event
+
+func (q queue) Len() int      { return len(q) }
+func (q queue) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
+func (q *queue) Push(e any)   { *q = append(*q, e.(*event)) }
+
+func (q queue) Less(i, j int) bool {
+	return cmp.Or(cmp.Compare(q[i].at, q[j].at), cmp.Compare(q[i].seq, q[j].seq)) < 0
 }
 
-func (e *event) before(o *event) bool {
-	if e.at != o.at {
-		return e.at < o.at
-	}
-	return e.seq < o.seq
-}
-
-func (q *queue) push(e event) {
-	q.seq++
-	e.seq = q.seq
-	q.heap = append(q.heap, e)
-	h := q.heap
-	for i := len(h) - 1; i > 0; {
-		up := (i - 1) / 2
-		if !h[i].before(&h[up]) {
-			break
-		}
-		h[i], h[up] = h[up], h[i]
-		i = up
-	}
-}
-
-func (q *queue) pop() event {
-	h := q.heap
-	first := h[0]
-	last := len(h) - 1
-	h[0] = h[last]
-	h[last] = event{} // release the buffer
-	h = h[:last]
-	for i := 0; ; {
-		least := i
-		for child := 2*i + 1; child <= 2*i+2 && child < last; child++ {
-			if h[child].before(&h[least]) {
-				least = child
-			}
-		}
-		if least == i {
-			break
-		}
-		h[i], h[least] = h[least], h[i]
-		i = least
-	}
-	q.heap = h
-	return first
+func (q *queue) Pop() any {
+	last := len(*q) - 1
+	e := (*q)[last]
+	*q = slices.Delete(*q, last, last+1)
+	return e
 }
 
 func (n *Network) now() time.Duration { return time.Since(n.epoch) }
 
 // schedule queues an event and sets the timer for it.
 func (n *Network) schedule(e event) {
-	n.queue.push(e)
+	n.scheduled++
+	e.seq = n.scheduled
+	heap.Push(&n.queue, &e)
 	n.arm()
 }
 
 // arm sets the timer to the earliest event.
 func (n *Network) arm() {
 	next := idle
-	if len(n.queue.heap) > 0 {
-		next = n.queue.heap[0].at
+	if len(n.queue) > 0 {
+		next = n.queue[0].at
 	}
 	if next == n.timerAt {
 		return
@@ -103,8 +74,8 @@ func (n *Network) run() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	now := n.now()
-	for len(n.queue.heap) > 0 && n.queue.heap[0].at <= now {
-		if e := n.queue.pop(); e.pipe != nil {
+	for len(n.queue) > 0 && n.queue[0].at <= now {
+		if e := heap.Pop(&n.queue).(*event); e.pipe != nil {
 			n.advance(e.pipe)
 		} else {
 			e.link.stats.InFlight--
@@ -132,8 +103,8 @@ func (n *Network) arrive(l *link, buf []byte) {
 
 // drain drops all packets in flight when no host is left, so an abandoned network holds no timer or memory.
 func (n *Network) drain() {
-	for len(n.queue.heap) > 0 {
-		if e := n.queue.pop(); e.pipe == nil {
+	for len(n.queue) > 0 {
+		if e := heap.Pop(&n.queue).(*event); e.pipe == nil {
 			e.link.stats.InFlight--
 			e.link.stats.Nobody++
 		}

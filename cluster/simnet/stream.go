@@ -81,7 +81,7 @@ func (p *pipe) put(s segment) {
 	n.schedule(event{at: s.at, pipe: p})
 }
 
-// advance makes arrived segments readable. While the path is cut, they stay in flight until advanceAll runs.
+// advance makes arrived segments readable. While the path is cut, they stay in flight until the links change.
 func (n *Network) advance(p *pipe) {
 	if !n.pathOpen(p.from, p.to) {
 		return
@@ -111,14 +111,6 @@ func (n *Network) advance(p *pipe) {
 	p.wake()
 	if p.eof && p.readerClosed {
 		delete(n.pipes, p)
-	}
-}
-
-// advanceAll resumes all streams after a change to the network.
-func (n *Network) advanceAll() {
-	for p := range n.pipes {
-		n.advance(p)
-		p.wake() // A writer may be waiting for the path too.
 	}
 }
 
