@@ -135,22 +135,6 @@ func (t *overrideTable) ofHash(hash uint64) entryList {
 	return nil
 }
 
-func (t *overrideTable) setHash(hash uint64, list entryList) {
-	if len(list) == 0 {
-		t.keys.Delete(hash)
-	} else {
-		t.keys.Put(hash, &list)
-	}
-}
-
-// orNil returns nil for an empty table, so that takes can skip it.
-func (t *overrideTable) orNil() *overrideTable {
-	if t.keys.Empty() && t.prefixes.Load() == nil && t.networks.Load() == nil {
-		return nil
-	}
-	return t
-}
-
 // prefixTree is a radix tree of the overrides for prefixes. A search takes at most one step for each byte of the key,
 // however many overrides there are. The nil tree is empty.
 //

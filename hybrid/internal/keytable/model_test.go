@@ -181,7 +181,7 @@ func (w *model) compareAll() {
 		want[k.table]++
 	}
 	w.table.Each(func(r *Record) { seen[w.compare(r).table]++ })
-	w.table.Counts(func(table string, n int) { counts[table] = n })
+	w.table.Count(counts)
 	if !maps.Equal(seen, want) || !maps.Equal(counts, want) {
 		w.Fatalf("Each saw %v, Counts %v, want %v", seen, counts, want)
 	}
