@@ -43,11 +43,3 @@ func (p *Peer) Echo(ctx context.Context, size int) (responded bool) {
 	_, err := p.roundTrip(ctx, kindEcho, make([]byte, size))
 	return err == nil
 }
-
-// handleEcho returns the response to an echo request.
-func (e *Endpoint) handleEcho(request []byte) []byte {
-	if isUDPTest(request) {
-		return e.udpTest()
-	}
-	return nil
-}

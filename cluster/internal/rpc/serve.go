@@ -105,8 +105,10 @@ func (e *Endpoint) handle(from *Peer, k kind, body []byte) ([]byte, error) {
 	switch {
 	case k == kindControl:
 		return e.cfg.Handlers.Control(from.proc, body)
+	case k == kindEcho && isUDPTest(body):
+		return e.udpTest(), nil
 	case k == kindEcho:
-		return e.handleEcho(body), nil
+		return nil, nil
 	case k == kindCall && e.cfg.Handlers.Call != nil:
 		return e.cfg.Handlers.Call(e.ctx, from.name, body)
 	}
