@@ -1,12 +1,12 @@
 package client
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/jatah-io/jatah/internal/lib/keys"
 )
 
 // Hashed returns a Key whose parts are the SHA-256 digests of those of k, in hexadecimal, as in the embedded
@@ -16,8 +16,7 @@ func (k Key) Hashed() Key {
 	hashed := make(Key, len(k))
 	for i, part := range k {
 		if part != "" {
-			sum := sha256.Sum256([]byte(part))
-			hashed[i] = hex.EncodeToString(sum[:])
+			hashed[i] = keys.Digest(part)
 		}
 	}
 	return hashed

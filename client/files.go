@@ -78,8 +78,5 @@ func readKeyPair(certFile, keyFile string) (*tls.Certificate, error) {
 		return nil, err
 	}
 	pair, err := tls.X509KeyPair(cert, key)
-	if err != nil {
-		return nil, err
-	}
-	return &pair, nil
+	return &pair, err
 }

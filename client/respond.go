@@ -22,7 +22,7 @@ func (v *verdict) limitMembers() (members string) {
 	if v.Cost > 0 {
 		members = `,"cost":` + string(encode(v.Cost))
 	}
-	if v.Source != "" && v.header.hidesLimit() {
+	if v.Source != "" && v.hidesLimit() {
 		return members
 	}
 	violated := []string{}
@@ -54,7 +54,7 @@ func (v *verdict) deny(w http.ResponseWriter, r *http.Request) {
 	head, d := w.Header(), &v.Decision
 	status, slug := http.StatusTooManyRequests, "rate-limited"
 	var detail string
-	wait := `,"retry_after_ms":` + string(encode(web.Millis{Duration: d.RetryAfter}))
+	wait := `,"retry_after_ms":` + string(web.AppendMillis(nil, d.RetryAfter))
 	members := v.limitMembers() + wait
 	switch p, isProblem := errors.AsType[*Problem](d.Err); {
 	case errors.Is(d.Err, errKey), isProblem && strings.HasPrefix(p.Field, "key"):
@@ -79,11 +79,8 @@ func (v *verdict) deny(w http.ResponseWriter, r *http.Request) {
 	default:
 		detail = string(web.AppendDetailLimited(nil, d.RetryAfter))
 	}
-	head.Set("Cache-Control", "no-store")
-	for _, name := range []string{"Content-Encoding", "Content-Length", "Etag", "Last-Modified"} {
-		head.Del(name) // an outer handler may have set it for the normal response
-	}
-	web.ShareDenial(head, r.Header)
+	head.Del("Content-Length") // an outer handler may have set it for the normal response
+	web.PrepareDenial(head, r.Header)
 	if web.WriteDenialPage(w, r, status) {
 		return
 	}

@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"math"
 	"math/rand/v2"
 	"time"
 
@@ -85,9 +84,5 @@ func deadlineError(needs, left time.Duration, cause error) error {
 	return errtext.Errorf("%w: it needs at least %v, but only %v remain: %w", ErrDeadline, needs, max(0, left), cause)
 }
 
-func saturatingAdd(a, b time.Duration) time.Duration {
-	if a > math.MaxInt64-b {
-		return math.MaxInt64
-	}
-	return a + b
-}
+// saturatingAdd adds b, which must not be negative, without overflow.
+func saturatingAdd(a, b time.Duration) time.Duration { return min(a, Never-b) + b }

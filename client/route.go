@@ -3,7 +3,6 @@ package client
 import (
 	"maps"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -29,7 +28,6 @@ func (e laneError) Unwrap() error { return e.error }
 
 // routedLimits has the limits that need the owner. It is safe for concurrent use.
 type routedLimits struct {
-	mu sync.Mutex // for writers
 	// names maps a limit, as callers name it, to the name that nodes hash. The map never changes, and may be nil.
 	names atomic.Pointer[map[string]string]
 }
@@ -41,27 +39,20 @@ func (r *routedLimits) find(limit string) (hashed string, ok bool) {
 	return hashed, ok
 }
 
-// add notes a limit. All are forgotten now and then, because their definitions may change.
+// add notes a limit, unless another call adds one at the same moment. The limit's next take then notes it.
+// All are forgotten now and then, because their definitions may change.
 func (r *routedLimits) add(limit, hashed string) {
 	old := r.names.Load()
 	if _, known := r.find(limit); known || old != nil && len(*old) >= maxRouted {
 		return
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	names := map[string]string{limit: strings.Clone(hashed)}
-	if old = r.names.Load(); old != nil {
+	if old != nil {
 		maps.Copy(names, *old)
-	} else {
-		time.AfterFunc(streamLifetime, r.forget)
 	}
-	r.names.Store(&names)
-}
-
-func (r *routedLimits) forget() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.names.Store(nil)
+	if r.names.CompareAndSwap(old, &names) && old == nil {
+		time.AfterFunc(streamLifetime, func() { r.names.Store(nil) })
+	}
 }
 
 // routes reports whether the takes of a limit are best sent to their owners.

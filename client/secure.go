@@ -126,18 +126,17 @@ func transport(cfg *Config, dialTimeout time.Duration) (http.RoundTripper, error
 		}
 	}
 	if cfg.CertFile != "" || cfg.KeyFile != "" {
-		read := func() (*tls.Certificate, error) {
+		if _, err := readKeyPair(cfg.CertFile, cfg.KeyFile); err != nil {
+			return nil, badField("CertFile and KeyFile", err)
+		}
+		// Each connection reads the files, so that certificates can be rotated.
+		t.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			pair, err := readKeyPair(cfg.CertFile, cfg.KeyFile)
 			if err != nil {
 				return nil, fmt.Errorf("%w: %w", errKeyPair, err)
 			}
 			return pair, nil
 		}
-		if _, err := readKeyPair(cfg.CertFile, cfg.KeyFile); err != nil {
-			return nil, badField("CertFile and KeyFile", err)
-		}
-		// Each connection reads the files, so that certificates can be rotated.
-		t.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return read() }
 	}
 	return newPool(t, dialTimeout), nil
 }

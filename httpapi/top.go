@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/middleware/render"
+	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
 const (
@@ -43,7 +43,7 @@ func topOf(t *inspect.Top) bodies.Top {
 	b := bodies.Top{Limits: make([]bodies.TopLimit, len(t.Limits)), Answered: append([]string{}, t.Answered...),
 		Missing: append([]string{}, t.Missing...)}
 	for i, l := range t.Limits {
-		b.Limits[i] = bodies.TopLimit{Limit: l.Limit, SpanMS: render.CeilDiv(l.Span, time.Millisecond), Sample: l.Sample,
+		b.Limits[i] = bodies.TopLimit{Limit: l.Limit, SpanMS: web.CeilMillis(l.Span), Sample: l.Sample,
 			DryRun: l.DryRun, Used: topKeysOf(l.Used), Denied: topKeysOf(l.Denied)}
 	}
 	return b

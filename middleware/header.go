@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
 // lines returns the lines of a header, whose name is canonical. It includes Host, which net/http stores separately.
@@ -23,9 +25,6 @@ func (q *Request) lines(name string) []string {
 	return q.Header[name]
 }
 
-// dashed gives one name to the headers that are the same to CGI, PHP and WSGI.
-var dashed = strings.NewReplacer("_", "-", ".", "-")
-
 // aliasLines returns the lines of X_Api_Key and X.Api.Key for the name X-Api-Key, and the reverse.
 func (q *Request) aliasLines(name string) (lines []string) {
 	if !q.aliasesRead {
@@ -38,11 +37,11 @@ func (q *Request) aliasLines(name string) (lines []string) {
 	}
 	plain := name
 	if strings.ContainsAny(name, "_.") {
-		plain = http.CanonicalHeaderKey(dashed.Replace(name))
+		plain = http.CanonicalHeaderKey(web.Dashed.Replace(name))
 		lines = slices.Clone(q.Header[plain])
 	}
 	for _, alias := range q.aliases {
-		if alias != name && len(alias) == len(name) && strings.EqualFold(dashed.Replace(alias), plain) {
+		if alias != name && len(alias) == len(name) && strings.EqualFold(web.Dashed.Replace(alias), plain) {
 			lines = append(lines, q.Header[alias]...)
 		}
 	}

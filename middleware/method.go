@@ -5,12 +5,13 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
 var (
-	overrideHeaders = []string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override"}
-	overrideField   = Query("_method")
-	errOverrides    = fmt.Errorf("%w: it has different method overrides: send one", ErrRequest)
+	overrideField = Query("_method")
+	errOverrides  = fmt.Errorf("%w: it has different method overrides: send one", ErrRequest)
 )
 
 // method returns the method in the current variant.
@@ -43,7 +44,7 @@ func (q *Request) methodOverrides() []string {
 		}
 		return 0, nil
 	}
-	for _, name := range overrideHeaders {
+	for _, name := range web.MethodOverrides {
 		for _, line := range slices.Concat(q.Header[name], q.aliasLines(name)) {
 			_, _ = note(line) // it never fails
 		}

@@ -8,27 +8,9 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/core"
+	"github.com/jatah-io/jatah/internal/lib/web"
 	"github.com/jatah-io/jatah/internal/spec"
 )
-
-// CeilSeconds rounds a wait up to whole seconds.
-func CeilSeconds(d time.Duration) int64 { return CeilDiv(d, time.Second) }
-
-// CeilDiv returns d in whole units, rounded up. It is 0 if d is not positive.
-func CeilDiv(d, unit time.Duration) int64 {
-	if d <= 0 {
-		return 0
-	}
-	return int64((d-1)/unit) + 1
-}
-
-// AppendMillis writes a wait as JSON, in milliseconds rounded up. jatah.Never becomes null.
-func AppendMillis(b []byte, d time.Duration) []byte {
-	if d == bucket.Never {
-		return append(b, "null"...)
-	}
-	return strconv.AppendInt(b, CeilDiv(d, time.Millisecond), 10)
-}
 
 func appendItemName(b []byte, name string) []byte { return append(appendSFString(b, name), ";r="...) }
 
@@ -36,7 +18,7 @@ func appendRemaining(b []byte, d *core.Decision) []byte {
 	b = appendSFInt(b, d.Remaining)
 	if wait := resetOf(d); wait != bucket.Never {
 		b = append(b, ";t="...)
-		b = appendSFInt(b, CeilSeconds(wait))
+		b = appendSFInt(b, web.CeilSeconds(wait))
 	}
 	return b
 }

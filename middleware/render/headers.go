@@ -1,21 +1,14 @@
 package render
 
 import (
-	"net/http"
 	"time"
 	"unsafe"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/core"
+	"github.com/jatah-io/jatah/internal/lib/limitheaders"
+	"github.com/jatah-io/jatah/internal/lib/web"
 )
-
-// HeaderOptions selects the fields. The zero value selects all but the legacy fields.
-type HeaderOptions struct {
-	OmitRateLimit  bool // RateLimit and RateLimit-Policy
-	OmitXRateLimit bool // X-RateLimit-Limit, -Remaining, -Reset
-	Legacy         bool // with RateLimit-Limit, -Remaining, -Reset
-	ResetEpoch     bool // resets are Unix times in seconds, not seconds from now
-}
 
 // Item is one limit's definition for a key, with its decision.
 type Item struct {
@@ -23,41 +16,15 @@ type Item struct {
 	Decision *core.Decision
 }
 
-// These are the indexes of Values.
-const (
-	Length     = iota // Content-Length
-	RetryAfter        // Retry-After
-	RateLimit         // RateLimit
-	Policy            // RateLimit-Policy
-	Limit             // X-RateLimit-Limit, RateLimit-Limit
-	Remaining         // X-RateLimit-Remaining, RateLimit-Remaining
-	Reset             // X-RateLimit-Reset, RateLimit-Reset
-	Num
-)
-
-// Names holds canonical header names, ready for use as map keys. XNames and LegacyNames hold the rest.
-var Names = [Limit]string{
-	Length: "Content-Length", RetryAfter: "Retry-After", RateLimit: "Ratelimit", Policy: "Ratelimit-Policy",
-}
-
-// XNames and LegacyNames are the names of Limit, Remaining and Reset, which have the same values in both sets.
-var (
-	XNames      = [Num - Limit]string{"X-Ratelimit-Limit", "X-Ratelimit-Remaining", "X-Ratelimit-Reset"}
-	LegacyNames = [Num - Limit]string{"Ratelimit-Limit", "Ratelimit-Remaining", "Ratelimit-Reset"}
-)
-
-// Values holds the header values of one response. Empty values are not sent.
-type Values [Num]string
-
 // block holds Values and their usual text in one allocation.
 type block struct {
-	vals Values
+	vals limitheaders.Values
 	text [64]byte
 }
 
 // HeaderSet renders the header values of one response. Call Begin first. It is not safe for concurrent use.
 type HeaderSet struct {
-	vals *Values
+	vals *limitheaders.Values
 	free []byte // empty, with the capacity that no value uses yet
 }
 
@@ -68,7 +35,7 @@ func (s *HeaderSet) set(field int, text []byte) {
 }
 
 // Values returns the values. They belong to the caller.
-func (s *HeaderSet) Values() *Values { return s.vals }
+func (s *HeaderSet) Values() *limitheaders.Values { return s.vals }
 
 // Begin resets the HeaderSet. length is the Content-Length, or -1 for none. retry is the Retry-After, or 0 or
 // jatah.Never for none.
@@ -76,16 +43,16 @@ func (s *HeaderSet) Begin(length int, retry time.Duration) {
 	to := new(block)
 	s.vals, s.free = &to.vals, to.text[:0]
 	if length >= 0 {
-		s.set(Length, appendInt(s.free, int64(length)))
+		s.set(limitheaders.Length, appendInt(s.free, int64(length)))
 	}
 	if retry > 0 && retry != bucket.Never {
-		s.set(RetryAfter, appendInt(s.free, max(1, CeilSeconds(retry))))
+		s.set(limitheaders.RetryAfter, appendInt(s.free, max(1, web.CeilSeconds(retry))))
 	}
 }
 
 // Add renders the limits. Call it once after Begin. The lists get the tightest item of each name. The other fields get
 // the tightest item of all. now returns the time of the decision.
-func (s *HeaderSet) Add(o HeaderOptions, now func() time.Time, items ...Item) {
+func (s *HeaderSet) Add(o limitheaders.Options, now func() time.Time, items ...Item) {
 	if len(items) == 0 {
 		return
 	}
@@ -101,25 +68,25 @@ func (s *HeaderSet) Add(o HeaderOptions, now func() time.Time, items ...Item) {
 			one = item
 		}
 	}
-	s.vals[Limit] = one.Limit.limit
+	s.vals[limitheaders.Limit] = one.Limit.limit
 	s.addRemaining(o, now, one.Decision)
 }
 
 // addRemaining renders the Remaining and Reset fields.
-func (s *HeaderSet) addRemaining(o HeaderOptions, now func() time.Time, d *core.Decision) {
+func (s *HeaderSet) addRemaining(o limitheaders.Options, now func() time.Time, d *core.Decision) {
 	if d.Guessed {
 		return
 	}
-	s.set(Remaining, appendInt(s.free, d.Remaining))
+	s.set(limitheaders.Remaining, appendInt(s.free, d.Remaining))
 	wait := resetOf(d)
 	if wait == bucket.Never {
 		return
 	}
-	seconds := CeilSeconds(wait)
+	seconds := web.CeilSeconds(wait)
 	if o.ResetEpoch {
 		seconds = now().Add(wait).Add(time.Second - 1).Unix()
 	}
-	s.set(Reset, appendInt(s.free, seconds))
+	s.set(limitheaders.Reset, appendInt(s.free, seconds))
 }
 
 func (s *HeaderSet) addLists(items []Item) {
@@ -128,10 +95,10 @@ func (s *HeaderSet) addLists(items []Item) {
 		if len(items) > 1 && superseded(items, i) {
 			continue
 		}
-		if s.vals[Policy] == "" {
-			s.vals[Policy] = item.Limit.policy
+		if policy := &s.vals[limitheaders.Policy]; *policy == "" {
+			*policy = item.Limit.policy
 		} else {
-			s.vals[Policy] = s.vals[Policy] + ", " + item.Limit.policy
+			*policy = *policy + ", " + item.Limit.policy
 		}
 		if item.Decision.Guessed {
 			continue
@@ -141,7 +108,7 @@ func (s *HeaderSet) addLists(items []Item) {
 		}
 		list = appendRemaining(append(list, item.Limit.item...), item.Decision)
 	}
-	s.set(RateLimit, list)
+	s.set(limitheaders.RateLimit, list)
 }
 
 // superseded reports whether a tighter item of the same limit replaces item i. A limit used with two keys is listed
@@ -192,27 +159,4 @@ func knownRefill(d *core.Decision) time.Duration {
 		return 0
 	}
 	return d.RefillAfter
-}
-
-// Put sets the fields and replaces existing ones. The header map shares the values, so do not change them in place.
-func (v *Values) Put(head http.Header, o HeaderOptions) {
-	for i, name := range &Names {
-		if v[i] != "" {
-			head[name] = v[i : i+1 : i+1]
-		}
-	}
-	if !o.OmitXRateLimit {
-		v.put(head, &XNames)
-	}
-	if o.Legacy {
-		v.put(head, &LegacyNames)
-	}
-}
-
-func (v *Values) put(head http.Header, names *[Num - Limit]string) {
-	for i, name := range names {
-		if at := Limit + i; v[at] != "" {
-			head[name] = v[at : at+1 : at+1]
-		}
-	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/lib/limitheaders"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/test/kit/expect"
 )
@@ -26,7 +27,7 @@ func denied(wait time.Duration) *hybrid.Decision {
 }
 
 // rendered returns the header values for the items, ordered by name.
-func rendered(o HeaderOptions, retry time.Duration, items ...Item) *Values {
+func rendered(o limitheaders.Options, retry time.Duration, items ...Item) *limitheaders.Values {
 	var s HeaderSet
 	s.Begin(-1, retry)
 	s.Add(o, func() time.Time { return time.Unix(1000, 1) }, items...)
@@ -44,36 +45,36 @@ func show(head http.Header, names ...string) string {
 func TestSeveralLimitsShareTheFields(t *testing.T) {
 	burst, daily := window("burst", 100, time.Minute), window("daily", 1000, 24*time.Hour)
 	for _, row := range []struct {
-		o     HeaderOptions
+		o     limitheaders.Options
 		retry time.Duration
 		items []Item
 		want  string
 	}{
-		{HeaderOptions{}, 0, []Item{{burst, left(99, 50*time.Second)}, {daily, left(999, 86390*time.Second)}},
+		{limitheaders.Options{}, 0, []Item{{burst, left(99, 50*time.Second)}, {daily, left(999, 86390*time.Second)}},
 			`"burst";r=99;t=50, "daily";r=999;t=86390 | "burst";q=100;w=60, "daily";q=1000;w=86400 | 100 99 50 |  | `},
-		{HeaderOptions{Legacy: true}, 50 * time.Second,
+		{limitheaders.Options{Legacy: true}, 50 * time.Second,
 			[]Item{{burst, denied(50 * time.Second)}, {daily, left(0, time.Hour)}},
 			`"burst";r=0;t=50, "daily";r=0;t=3600 | "burst";q=100;w=60, ` +
 				`"daily";q=1000;w=86400 | 100 0 50 | 100 0 50 | 50`},
-		{HeaderOptions{OmitRateLimit: true, OmitXRateLimit: true}, time.Nanosecond, []Item{{burst, denied(1)}},
+		{limitheaders.Options{OmitRateLimit: true, OmitXRateLimit: true}, time.Nanosecond, []Item{{burst, denied(1)}},
 			` |  |  |  | 1`},
-		{HeaderOptions{OmitRateLimit: true, ResetEpoch: true}, bucket.Never,
+		{limitheaders.Options{OmitRateLimit: true, ResetEpoch: true}, bucket.Never,
 			[]Item{{burst, denied(bucket.Never)}, {daily, denied(time.Second)}}, ` |  | 100 0 |  | `},
-		{HeaderOptions{OmitRateLimit: true, ResetEpoch: true}, time.Second, []Item{{daily, denied(time.Second)}},
+		{limitheaders.Options{OmitRateLimit: true, ResetEpoch: true}, time.Second, []Item{{daily, denied(time.Second)}},
 			` |  | 1000 0 1002 |  | 1`},
-		{HeaderOptions{}, 0,
+		{limitheaders.Options{}, 0,
 			[]Item{{burst, left(7, time.Second)}, {burst, left(3, 2*time.Second)}, {burst, left(3, 3*time.Second)}},
 			`"burst";r=3;t=3 | "burst";q=100;w=60 | 100 3 3 |  | `},
-		{HeaderOptions{}, 0, nil, ` |  |  |  | `},
+		{limitheaders.Options{}, 0, nil, ` |  |  |  | `},
 	} {
 		head := http.Header{}
 		rendered(row.o, row.retry, row.items...).Put(head, row.o)
-		family := func(names *[Num - Limit]string) string {
+		family := func(names *[3]string) string {
 			return strings.TrimSpace(strings.Join([]string{head.Get(names[0]), head.Get(names[1]), head.Get(names[2])},
 				" "))
 		}
-		got := show(head, "RateLimit", "RateLimit-Policy") + " | " + family(&XNames) + " | " + family(&LegacyNames) +
-			" | " + head.Get("Retry-After")
+		got := show(head, "RateLimit", "RateLimit-Policy") + " | " + family(&limitheaders.XNames) + " | " +
+			family(&limitheaders.LegacyNames) + " | " + head.Get("Retry-After")
 		if got != row.want {
 			t.Errorf("%+v\n got %s\nwant %s", row.o, got, row.want)
 		}
@@ -120,7 +121,7 @@ func TestMergeKeepsWhatIsThere(t *testing.T) {
 	} {
 		shared := row.there["Ratelimit"]
 		before := strings.Join(shared[:cap(shared)], "+")
-		rendered(HeaderOptions{}, 0, row.items...).Merge(row.there, HeaderOptions{})
+		rendered(limitheaders.Options{}, 0, row.items...).Merge(row.there, limitheaders.Options{})
 		got := show(row.there, "RateLimit", "RateLimit-Policy", "X-RateLimit-Limit", "X-RateLimit-Remaining",
 			"X-RateLimit-Reset")
 		if got != row.want {
@@ -135,7 +136,7 @@ func TestMergeKeepsWhatIsThere(t *testing.T) {
 // A denial wins over another limit that also has nothing left.
 func TestMergeTellsOfTheDenial(t *testing.T) {
 	head := http.Header{"X-Ratelimit-Limit": {"7"}, "X-Ratelimit-Remaining": {"0"}, "X-Ratelimit-Reset": {"9"}}
-	o := HeaderOptions{Legacy: true}
+	o := limitheaders.Options{Legacy: true}
 	rendered(o, time.Minute, Item{window("burst", 100, time.Minute), denied(time.Minute)}).Merge(head, o)
 	got := show(head, "X-RateLimit-Limit", "X-RateLimit-Reset", "RateLimit-Limit", "Retry-After")
 	expect.Equal(t, "headers", got, "100 | 60 | 100 | 60")

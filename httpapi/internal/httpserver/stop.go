@@ -12,11 +12,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/connections"
+	"github.com/jatah-io/jatah/internal/lib/web"
 )
-
-// stoppingHeader marks the responses of a server that is about to close its port. Our clients then move to another
-// node. With "Connection: close" alone they would reconnect to this one, until a connection met the closing port.
-const stoppingHeader = "Jatah-Stopping"
 
 const (
 	// maxNotice is how long a stopping server keeps accepting connections, so that clients and balancers can move.
@@ -99,7 +96,7 @@ func (s *stopper) admit(w http.ResponseWriter, r *http.Request) {
 	}
 	if s.stopping.Err() != nil {
 		w.Header().Set("Connection", "close")
-		w.Header().Set(stoppingHeader, "true")
+		w.Header().Set(web.StoppingHeader, "true")
 	}
 }
 
@@ -167,7 +164,7 @@ func (c *trackedConn) retire(explain bool) {
 	if isHTTP2(c.Conn) {
 		return
 	}
-	writeLastResponse(c.Conn, http.Header{stoppingHeader: {"true"}}, http.StatusRequestTimeout, "not-ready",
+	writeLastResponse(c.Conn, http.Header{web.StoppingHeader: {"true"}}, http.StatusRequestTimeout, "not-ready",
 		"This node is stopping, and has not acted on the request; send it to another node.")
 	nc := c.Conn
 	if counted, ok := nc.(*connections.Conn); ok {

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/connections"
+	"github.com/jatah-io/jatah/internal/lib/web"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/scale"
 )
@@ -99,13 +100,13 @@ func TestABusyCallerIsWarnedBeforeItsConnectionCloses(t *testing.T) {
 	s := newStoppable(t, false)
 	c := s.dial(t)
 	resp, _ := c.call(t, "POST")
-	expect.Equal(t, "mark before the stop", resp.Header.Get(stoppingHeader), "")
+	expect.Equal(t, "mark before the stop", resp.Header.Get(web.StoppingHeader), "")
 	s.cancel()
 	for !resp.Close {
 		resp, _ = c.call(t, "POST")
 	}
 	expect.Equal(t, "status", resp.StatusCode, 200)
-	expect.Equal(t, "mark", resp.Header.Get(stoppingHeader), "true")
+	expect.Equal(t, "mark", resp.Header.Get(web.StoppingHeader), "true")
 	s.wantCleanEnd(t)
 }
 
@@ -123,7 +124,7 @@ func TestARequestThatCrossesTheCloseIsToldThatItWasNotServed(t *testing.T) {
 				c.in.Peek(1) // the server has given up on the connection
 				resp, body := c.call(t, "POST")
 				expect.Equal(t, "status", resp.StatusCode, 408)
-				expect.Equal(t, "mark", resp.Header.Get(stoppingHeader), "true")
+				expect.Equal(t, "mark", resp.Header.Get(web.StoppingHeader), "true")
 				var p struct{ Type, Detail string }
 				err := json.Unmarshal([]byte(body), &p)
 				if err != nil || p.Type != "urn:jatah:problem:not-ready" || !strings.Contains(p.Detail, "another node") {
@@ -198,7 +199,7 @@ func TestConnectionsInTheBacklogAreAnswered(t *testing.T) {
 	}()
 	for _, c := range callers {
 		resp, _ := c.call(t, "POST")
-		expect.Equal(t, "mark", resp.Header.Get(stoppingHeader), "true")
+		expect.Equal(t, "mark", resp.Header.Get(web.StoppingHeader), "true")
 	}
 	s.wantCleanEnd(t)
 }

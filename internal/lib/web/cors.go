@@ -15,6 +15,12 @@ func ForgedPreflight(head http.Header) bool {
 	return slices.ContainsFunc(neverInPreflight, func(name string) bool { return len(head[name]) > 0 })
 }
 
+// MethodOverrides lists the headers with which some frameworks let a client replace the method.
+var MethodOverrides = []string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override"}
+
+// Dashed gives one name to the headers that are the same to an application behind CGI, PHP or WSGI.
+var Dashed = strings.NewReplacer("_", "-", ".", "-")
+
 // maxPreflightBody is the longest body of a CORS handler's answer. Some write "OK". Without this bound, a handler that
 // sets CORS headers on all responses would do its work for free.
 const maxPreflightBody = 16

@@ -25,8 +25,7 @@ func AppendDetailLimited(b []byte, wait time.Duration) []byte {
 	if wait <= time.Second {
 		return append(b, "1 second."...)
 	}
-	seconds := int64((wait-1)/time.Second) + 1
-	return append(strconv.AppendInt(b, seconds, 10), " seconds."...)
+	return append(strconv.AppendInt(b, CeilSeconds(wait), 10), " seconds."...)
 }
 
 // WriteDenialPage writes a 429 as a short HTML page if the request comes from a browser, and reports whether it did.
@@ -94,10 +93,19 @@ func Expose(head, request http.Header) {
 	}
 }
 
-// ShareDenial lets a page of another origin read a denial, which the application's CORS handler never sees.
+// noStore is shared by all denials and never changed.
+var noStore = []string{"no-store"}
+
+// PrepareDenial forbids caching, and removes the headers that an outer handler may have set for the normal response.
+//
+// It also lets a page of another origin read the denial, which the application's CORS handler never sees.
 // Browsers accept "*" only for requests without cookies, so no site learns anything about a visitor's session.
 // If a CORS handler around the middleware has already decided, its decision stays.
-func ShareDenial(head, request http.Header) {
+func PrepareDenial(head, request http.Header) {
+	head["Cache-Control"] = noStore
+	delete(head, "Content-Encoding")
+	delete(head, "Etag")
+	delete(head, "Last-Modified")
 	if len(request["Origin"]) == 0 || len(head[allowOrigin]) > 0 {
 		return
 	}

@@ -1,5 +1,5 @@
 // Package web has the parts of HTTP that the nodes share with the Go client: errors as application/problem+json
-// (RFC 9457), denial pages, CORS, durations in JSON, lists of networks, and the merging of rate limit headers.
+// (RFC 9457), denial pages, CORS, durations in JSON, and the frames of streams.
 //
 // It imports only the standard library, because the client must not link the engine.
 package web

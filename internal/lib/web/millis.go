@@ -13,11 +13,14 @@ const never time.Duration = math.MaxInt64
 type Millis struct{ time.Duration }
 
 // MarshalJSON implements [encoding/json.Marshaler].
-func (d Millis) MarshalJSON() ([]byte, error) {
-	if d.Duration == never {
-		return []byte("null"), nil
+func (d Millis) MarshalJSON() ([]byte, error) { return AppendMillis(nil, d.Duration), nil }
+
+// AppendMillis appends the JSON of a [Millis].
+func AppendMillis(b []byte, d time.Duration) []byte {
+	if d == never {
+		return append(b, "null"...)
 	}
-	return strconv.AppendInt(nil, CeilMillis(d.Duration), 10), nil
+	return strconv.AppendInt(b, ceil(max(0, d), time.Millisecond), 10)
 }
 
 // UnmarshalJSON implements [encoding/json.Unmarshaler].
@@ -34,10 +37,15 @@ func (d *Millis) UnmarshalJSON(data []byte) error {
 }
 
 // CeilMillis returns d in milliseconds. It rounds up, so that a client that waits this long does not retry too early.
-func CeilMillis(d time.Duration) int64 {
-	ms := d.Milliseconds()
-	if d%time.Millisecond > 0 {
-		ms++
+func CeilMillis(d time.Duration) int64 { return ceil(d, time.Millisecond) }
+
+// CeilSeconds is like CeilMillis, but 0 if d is negative.
+func CeilSeconds(d time.Duration) int64 { return ceil(max(0, d), time.Second) }
+
+func ceil(d, unit time.Duration) int64 {
+	n := int64(d / unit)
+	if d%unit > 0 {
+		n++
 	}
-	return ms
+	return n
 }

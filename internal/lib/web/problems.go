@@ -20,6 +20,10 @@ const BlockedHeader = "Jatah-Blocked"
 // decides, by the limits' fallbacks, but another node may know the whole limit.
 const NoLeaseHeader = "Jatah-No-Lease"
 
+// StoppingHeader marks the responses of a server that is about to close its port. Our clients then move to another
+// node. With "Connection: close" alone they would reconnect to this one, until a connection met the closing port.
+const StoppingHeader = "Jatah-Stopping"
+
 // StatusHeader has the status for the visitor, in a denial that a proxy gets with another status.
 const StatusHeader = "Jatah-Status"
 

@@ -5,8 +5,8 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/internal/lib/web"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/middleware/render"
 )
 
 // The timeline is divided into bars for the charts of requests, and into frames for the animation.
@@ -86,7 +86,7 @@ func (s scenario) run() (*result, error) {
 
 func (s scenario) figures(wait time.Duration) figures {
 	f := figures{
-		Recovery: bucket.Recovery(s.burst, s.rate).Seconds(), Wait: wait.Seconds(), RetryAfter: render.CeilSeconds(wait),
+		Recovery: bucket.Recovery(s.burst, s.rate).Seconds(), Wait: wait.Seconds(), RetryAfter: web.CeilSeconds(wait),
 	}
 	if lasts := bucket.BurstDuration(s.burst, s.rate, s.demand); lasts != bucket.Never {
 		f.Lasts = lasts.Seconds()

@@ -1,4 +1,4 @@
-package web
+package limitheaders
 
 import (
 	"iter"
@@ -8,9 +8,43 @@ import (
 	"strings"
 )
 
-// MergeLists appends to the lists RateLimit and RateLimit-Policy. Of two members with the same name, the one with less
+// Merge adds the fields to a response that an outer limiter may have filled. It appends to the lists RateLimit and
+// RateLimit-Policy. For equal names, and in the single-value fields, the limit with less left wins. It replaces
+// Retry-After, because only the last limiter denies.
+func (v *Values) Merge(head http.Header, o Options) {
+	hasLists := head[Names[RateLimit]] != nil || head[Names[Policy]] != nil
+	hasRemaining := head[XNames[Remaining-Limit]] != nil || head[LegacyNames[Remaining-Limit]] != nil
+	if !hasLists && !hasRemaining {
+		v.Put(head, o)
+		return
+	}
+	rest := *v
+	rest[RateLimit], rest[Policy] = "", ""
+	other := o
+	if !o.OmitXRateLimit {
+		other.OmitXRateLimit = !rest.clearIfTighter(head, &XNames)
+	}
+	if o.Legacy {
+		other.Legacy = rest.clearIfTighter(head, &LegacyNames)
+	}
+	rest.Put(head, other)
+	mergeLists(head, v[RateLimit], v[Policy])
+}
+
+// clearIfTighter deletes the named fields if v is tighter than they say. It reports whether it has done so.
+func (v *Values) clearIfTighter(head http.Header, names *[Num - Limit]string) bool {
+	if !v.tighter(head.Get(names[Remaining-Limit]), head.Get(names[Reset-Limit])) {
+		return false
+	}
+	for _, name := range names {
+		delete(head, name)
+	}
+	return true
+}
+
+// mergeLists appends to the lists RateLimit and RateLimit-Policy. Of two members with the same name, the one with less
 // left stays, together with its policy. Either value may be empty.
-func MergeLists(head http.Header, rateLimit, policy string) {
+func mergeLists(head http.Header, rateLimit, policy string) {
 	replaced := map[string]bool{}
 	mergeList(head, "Ratelimit", rateLimit, func(name, ours, theirs string) bool {
 		replaced[name] = lessRemaining(ours, theirs)
@@ -19,17 +53,17 @@ func MergeLists(head http.Header, rateLimit, policy string) {
 	mergeList(head, "Ratelimit-Policy", policy, func(name, _, _ string) bool { return replaced[name] })
 }
 
-// Tighter reports whether a limit should supply the headers that have one value: it has less remaining than the outer
+// tighter reports whether v should supply the headers that have one value: it has less remaining than the outer
 // limiter's headers say, or the same and either denies or has the later reset.
-func Tighter(remaining, reset string, denies bool, outerRemaining, outerReset string) bool {
+func (v *Values) tighter(outerRemaining, outerReset string) bool {
 	if outerRemaining == "" {
 		return true
 	}
-	if ours, theirs := number(remaining), number(outerRemaining); ours != theirs {
+	if ours, theirs := number(v[Remaining]), number(outerRemaining); ours != theirs {
 		return ours < theirs
 	}
-	waitsLonger := reset != "" && (outerReset == "" || number(reset) > number(outerReset))
-	return denies || waitsLonger
+	waitsLonger := v[Reset] != "" && (outerReset == "" || number(v[Reset]) > number(outerReset))
+	return v[RetryAfter] != "" || waitsLonger
 }
 
 // mergeList appends our members to a list. better decides between two members with the same name.
