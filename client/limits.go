@@ -11,13 +11,13 @@ import (
 // Limits returns the definitions of all limits, without their ETags.
 func (c *Client) Limits(ctx context.Context) ([]Limit, error) {
 	var body struct{ Limits []Limit }
-	err := c.get(ctx, "/v1/limits", "a list of limits", &body)
+	err := c.fetch(ctx, getCall("/v1/limits"), "a list of limits", &body)
 	return body.Limits, err
 }
 
 // Limit returns the current definition of the limit.
 func (l *Limiter) Limit(ctx context.Context) (Limit, error) {
-	resp, err := l.c.do(ctx, &call{method: http.MethodGet, path: limitPath(l.name), idempotent: true})
+	resp, err := l.c.do(ctx, getCall(limitPath(l.name)))
 	if err != nil {
 		return Limit{}, err
 	}

@@ -25,11 +25,11 @@ func (v *verdict) limitMembers() (members string) {
 	if v.Source != "" && v.hidesLimit() {
 		return members
 	}
-	violated := []string{}
+	var violated []string
 	if v.Limit != "" { // a preflight involves no limit
 		violated = append(violated, v.Limit)
 	}
-	return members + `,"violated":` + string(encode(violated))
+	return members + string(web.AppendViolated(nil, violated))
 }
 
 // unavailable reports whether a node has denied the request only because of an outage.

@@ -40,14 +40,7 @@ func (r *Retry) backoff(n int) time.Duration {
 	if n < 63 && r.Base <= r.Max>>n {
 		whole = r.Base << n
 	}
-	return random(whole)
-}
-
-func random(d time.Duration) time.Duration {
-	if d <= 0 {
-		return 0
-	}
-	return rand.N(d)
+	return rand.N(whole)
 }
 
 // pause sleeps for after plus a backoff. Its error wraps cause, the failure of the last attempt.

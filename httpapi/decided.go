@@ -23,8 +23,14 @@ type DecidedTake struct {
 	Decision jatah.Decision
 }
 
-func (h *Handler) reportDecided(ctx context.Context, call string, began time.Time, takes ...DecidedTake) {
-	h.cfg.Decided(ctx, &Decided{Call: call, Began: began, Takes: takes})
+// reportTake reports a call about one key to Config.Decided.
+func (h *Handler) reportTake(
+	ctx context.Context, call string, began time.Time, l *core.Limiter, t *take, d *core.Decision,
+) {
+	if h.cfg.Decided != nil {
+		take := DecidedTake{l.LimitFor(t.key).Name, t.key, t.cost, jatah.Decision(*d)}
+		h.cfg.Decided(ctx, &Decided{Call: call, Began: began, Takes: []DecidedTake{take}})
+	}
 }
 
 // now reads the clock only if Config.Decided is set, so that untraced requests do not pay for it.
@@ -46,5 +52,5 @@ func (h *Handler) reportItems(ctx context.Context, call string, began time.Time,
 			takes = append(takes, DecidedTake{it.text.Name, it.key, it.cost, jatah.Decision(ds[len(takes)])})
 		}
 	}
-	h.reportDecided(ctx, call, began, takes...)
+	h.cfg.Decided(ctx, &Decided{Call: call, Began: began, Takes: takes})
 }

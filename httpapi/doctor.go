@@ -15,17 +15,11 @@ const doctorTimeout = 4 * time.Second
 
 // doctor checks the health and the connectivity of all members.
 func (h *Handler) doctor(r *http.Request) (any, *problem) {
-	if p := noQuery(r); p != nil {
-		return nil, p
+	found, err := h.doctors.join(r.Context(), h.node.Inspect().Doctor)
+	if err != nil {
+		return nil, h.problemOf(err, "")
 	}
-	round := h.doctors.join(r.Context(), h.node.Inspect().Doctor)
-	if round == nil {
-		return nil, h.problemOf(r.Context().Err(), "")
-	}
-	if round.err != nil {
-		return nil, h.problemOf(round.err, "")
-	}
-	return doctorOf(&round.found), nil
+	return doctorOf(&found), nil
 }
 
 // doctorRounds lets concurrent callers share one round of doctor. Members would reject many rounds at once.
@@ -41,10 +35,10 @@ type doctorRound struct {
 	err   error
 }
 
-// join waits for the running round, or starts one. It returns nil if ctx ends first.
+// join waits for the running round, or starts one.
 func (rounds *doctorRounds) join(
 	ctx context.Context, diagnose func(context.Context) (inspect.Diagnosis, error),
-) *doctorRound {
+) (inspect.Diagnosis, error) {
 	rounds.mu.Lock()
 	round := rounds.running
 	if round == nil {
@@ -63,9 +57,9 @@ func (rounds *doctorRounds) join(
 	rounds.mu.Unlock()
 	select {
 	case <-round.done:
-		return round
+		return round.found, round.err
 	case <-ctx.Done():
-		return nil
+		return inspect.Diagnosis{}, ctx.Err()
 	}
 }
 

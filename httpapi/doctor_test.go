@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -49,22 +50,23 @@ func TestConcurrentCallersShareARound(t *testing.T) {
 		first, leave := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		wg.Go(func() {
-			if e := v.join(first, look); e != nil {
-				t.Errorf("%+v for who has left", e)
+			if found, err := v.join(first, look); !errors.Is(err, context.Canceled) {
+				t.Errorf("%+v, %v for who has left", found, err)
 			}
 		})
 		synctest.Wait()
 		for range 40 {
 			wg.Go(func() {
-				if e := v.join(t.Context(), look); e.err != nil || e.found.Node != "n1" {
-					t.Errorf("got %+v, want the diagnosis of n1", e)
+				if found, err := v.join(t.Context(), look); err != nil || found.Node != "n1" {
+					t.Errorf("got %+v, %v, want the diagnosis of n1", found, err)
 				}
 			})
 		}
 		synctest.Wait()
 		leave()
 		wg.Wait()
-		expect.Equal(t, "error of a later caller", v.join(t.Context(), look).err, nil)
+		_, err := v.join(t.Context(), look)
+		expect.Equal(t, "error of a later caller", err, nil)
 		expect.Equal(t, "rounds", rounds.Load(), 2)
 	})
 }

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -33,10 +32,7 @@ func (h *Handler) explain(r *http.Request) (any, *problem) {
 	go func() { active <- h.bansOf(r.Context(), q.Key) }()
 	all, err := h.node.Inspect().Explain(r.Context(), q)
 	addBans(&all, <-active)
-	switch {
-	case errors.Is(err, jatah.ErrUnknownLimit):
-		return nil, h.unknownLimit(q.Limit)
-	case err != nil:
+	if err != nil {
 		return nil, h.problemOf(err, q.Limit)
 	}
 	return h.explanationsOf(q.Key, &all), nil

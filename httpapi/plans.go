@@ -6,14 +6,16 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/jatah-io/jatah/core"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
-// underPlan returns the limiter of a plan.
+// underPlan returns the limiter of a plan, or l if the name is "".
 func underPlan(l *core.Limiter, name string) (*core.Limiter, *problem) {
+	if name == "" {
+		return l, nil
+	}
 	under, err := l.Plan(name)
 	if err == nil {
 		return under, nil
@@ -22,17 +24,12 @@ func underPlan(l *core.Limiter, name string) (*core.Limiter, *problem) {
 	if !errors.Is(err, spec.ErrUnknownPlan) {
 		return nil, unavailable("The plan could not be found: %v.", err)
 	}
-	names := slices.Sorted(maps.Keys(d.Plans))
-	switch {
-	case len(names) == 0:
-		return nil,
-			unknownPlan("The limit %s has no plan %s. It has no plans at all; leave plan out, or define the plan.",
-				quote(d.Name), quote(name))
-	case len(names) > maxListedNames:
-		names = append(names[:maxListedNames], fmt.Sprintf("and %d more", len(names)-maxListedNames))
+	if len(d.Plans) == 0 {
+		return nil, unknownPlan("The limit %s has no plan %s. It has no plans at all; leave plan out, or define the plan.",
+			quote(d.Name), quote(name))
 	}
 	return nil, unknownPlan("The limit %s has no plan %s; it has %s.", quote(d.Name), quote(name),
-		strings.Join(names, ", "))
+		listNames(slices.Sorted(maps.Keys(d.Plans))))
 }
 
 func unknownPlan(format string, args ...any) *problem {

@@ -18,10 +18,7 @@ const (
 	maxCPUSeconds     = 25 // leaves 5 s of the WriteTimeout of NewServer for the response
 )
 
-func listProfiles(w http.ResponseWriter, r *http.Request) *problem {
-	if p := noQuery(r); p != nil {
-		return p
-	}
+func listProfiles(w http.ResponseWriter, _ *http.Request) *problem {
 	setProfileHeaders(w, true)
 	fmt.Fprintln(w, cpuProfile)
 	for _, profile := range pprof.Profiles() {

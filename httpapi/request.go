@@ -92,10 +92,7 @@ func parseStatus(given []string) int {
 	if len(given) != 1 || len(given[0]) != 3 {
 		return 0
 	}
-	code, err := strconv.Atoi(given[0])
-	if err != nil {
-		return 0
-	}
+	code, _ := strconv.Atoi(given[0]) // 0 after an error
 	return code
 }
 
@@ -154,6 +151,17 @@ func noQuery(r *http.Request) *problem {
 		return nil
 	}
 	return readQuery(r).bad
+}
+
+// noIdempotencyKey rejects the header Idempotency-Key, because ignoring it would let the caller believe that a retry is
+// safe. Forward auth must not call this function: there the header is the visitor's, and is meant for the backend.
+func noIdempotencyKey(r *http.Request) *problem {
+	if r.Header["Idempotency-Key"] == nil {
+		return nil
+	}
+	return &problem{slug: "bad-idempotency-key", status: http.StatusBadRequest, field: "Idempotency-Key",
+		detail: "Nothing was counted. Jatah does not deduplicate retries, so it rejects the header Idempotency-Key. " +
+			"Remove the header, and do not repeat a call whose response was lost, because that call may have counted."}
 }
 
 func (q *query) fail(name, format string, args ...any) {

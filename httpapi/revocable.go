@@ -15,25 +15,10 @@ func (h *Handler) revocable(need Role, serve http.HandlerFunc) http.HandlerFunc 
 				cancel()
 			}
 		}
-		stop := h.gate.watch(&recheck)
-		defer stop()
+		h.gate.watching.Store(&recheck, nil)
+		defer h.gate.watching.Delete(&recheck)
 		recheck() // access may have changed since the request was admitted
 		serve(w, r.WithContext(ctx))
-	}
-}
-
-// watch calls recheck after each change of the access rules, until stop is called.
-func (g *gatekeeper) watch(recheck *func()) (stop func()) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.watching == nil {
-		g.watching = make(map[*func()]struct{})
-	}
-	g.watching[recheck] = struct{}{}
-	return func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		delete(g.watching, recheck)
 	}
 }
 
@@ -43,9 +28,7 @@ func (g *gatekeeper) set(a Access) {
 		g.scoped.Store(true) // before such a token can admit a request
 	}
 	g.access.Store(&a)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for recheck := range g.watching {
-		(*recheck)()
+	for recheck := range g.watching.Range {
+		(*recheck.(*func()))()
 	}
 }

@@ -20,10 +20,7 @@ func (h *Handler) ruleSets() []*middleware.RuleSet {
 	return slices.DeleteFunc(all, func(set *middleware.RuleSet) bool { return set == nil })
 }
 
-type ruleStatsBody struct {
-	Rules []ruleBody `json:"rules"`
-}
-
+// ruleBody is [middleware.RuleStats] as JSON.
 type ruleBody struct {
 	Rule        string `json:"rule"`
 	Admitted    uint64 `json:"admitted"`
@@ -36,19 +33,12 @@ type ruleBody struct {
 }
 
 // ruleStats serves the counters of this node's rules.
-func (h *Handler) ruleStats(r *http.Request) (any, *problem) {
-	if p := noQuery(r); p != nil {
-		return nil, p
-	}
-	b := ruleStatsBody{Rules: []ruleBody{}} // not nil: an empty list is [], not null
+func (h *Handler) ruleStats(*http.Request) (any, *problem) {
+	all := []ruleBody{} // not nil: an empty list is [], not null
 	for _, set := range h.ruleSets() {
 		for _, s := range set.Stats() {
-			b.Rules = append(b.Rules, ruleBody{
-				Rule: s.Rule, Admitted: s.Admitted, Denied: s.Denied, WouldDeny: s.WouldDeny,
-				Unavailable: s.Unavailable,
-				BadRequests: s.BadRequests, Soft: s.Soft, Banned: s.Banned,
-			})
+			all = append(all, ruleBody(s))
 		}
 	}
-	return b, nil
+	return map[string]any{"rules": all}, nil
 }

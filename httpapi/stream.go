@@ -19,12 +19,6 @@ func (h *Handler) offersStream(r *http.Request) bool {
 // stream serves batches without HTTP around each; see [web.StreamProtocol]. A problem of a whole batch ends the stream,
 // and the caller learns the reason when it repeats the batch by POST.
 func (h *Handler) stream(w http.ResponseWriter, r *http.Request) *problem {
-	if p := noQuery(r); p != nil {
-		return p
-	}
-	if p := noIdempotencyKey(r); p != nil {
-		return p
-	}
 	upgraded := h.offersStream(r) && httpserver.Upgrade(w, r, func(stream *httpserver.Stream) {
 		seed, owns := h.node.Owned()
 		hello, _ := json.Marshal(web.Placement{Seed: seed, Owns: owns}) // a number and a string cannot fail

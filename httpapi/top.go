@@ -2,12 +2,10 @@ package httpapi
 
 import (
 	"context"
-	"errors"
 	"math"
 	"net/http"
 	"time"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/inspect"
@@ -30,11 +28,8 @@ func (h *Handler) top(r *http.Request) (any, *problem) {
 	ctx, cancel := context.WithTimeout(r.Context(), topTimeout)
 	defer cancel()
 	t, err := h.node.Inspect().Top(ctx, limit, n)
-	switch {
-	case errors.Is(err, jatah.ErrUnknownLimit):
-		return nil, h.unknownLimit(limit)
-	case err != nil:
-		return nil, h.problemOf(err, "")
+	if err != nil {
+		return nil, h.problemOf(err, limit)
 	}
 	return topOf(&t), nil
 }

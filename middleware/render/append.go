@@ -12,8 +12,6 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
-func appendItemName(b []byte, name string) []byte { return append(appendSFString(b, name), ";r="...) }
-
 func appendRemaining(b []byte, d *core.Decision) []byte {
 	b = appendSFInt(b, d.Remaining)
 	if wait := resetOf(d); wait != bucket.Never {

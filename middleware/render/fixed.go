@@ -20,7 +20,7 @@ type Fixed struct {
 func FixedOf(l *core.KeyLimit) *Fixed {
 	return &Fixed{
 		KeyLimit: l,
-		item:     string(appendItemName(nil, l.Name)),
+		item:     string(appendSFString(nil, l.Name)) + ";r=",
 		policy:   string(AppendPolicy(nil, l)),
 		limit:    strconv.FormatInt(l.Capacity, 10),
 	}

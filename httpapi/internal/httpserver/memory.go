@@ -98,7 +98,7 @@ func (m *Memory) activate(nc net.Conn) {
 	if m.http2 {
 		return
 	}
-	if secure, ok := nc.(*tls.Conn); ok && secure.ConnectionState().NegotiatedProtocol == "h2" {
+	if isHTTP2(nc) {
 		m.http2 = true
 		m.conn.AddFixed(http2Bytes)
 		return

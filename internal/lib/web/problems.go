@@ -52,6 +52,18 @@ func appendUntilDetail(b []byte, slug string, status int) []byte {
 	return append(b, `,"detail":`...)
 }
 
+// AppendViolated adds the member "violated" to an open object.
+func AppendViolated(b []byte, limits []string) []byte {
+	b = append(b, `,"violated":[`...)
+	for i, name := range limits {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = AppendJSONString(b, name)
+	}
+	return append(b, ']')
+}
+
 // AppendJSONString writes a JSON string. Invalid UTF-8 becomes U+FFFD.
 func AppendJSONString(b []byte, s string) []byte {
 	const hex = "0123456789abcdef"
