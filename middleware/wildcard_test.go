@@ -7,11 +7,20 @@ import (
 	m "github.com/jatah-io/jatah/middleware"
 )
 
-func TestAWildcardInAHeaderMatchesAnyText(t *testing.T) {
+func TestAWildcardInAHeaderMatchesAnyText(t *testing.T) { testWildcards(t, m.HeaderIs) }
+
+// A list skips the patterns that cannot match, and must skip no other.
+func TestAWildcardInAListMatchesTheSame(t *testing.T) {
+	testWildcards(t, func(name, value string) m.Condition {
+		return m.Any(m.HeaderIs(name, "*crawler*"), m.HeaderIs("From", "*@*"), m.Path("/a"), m.HeaderIs(name, value))
+	})
+}
+
+func testWildcards(t *testing.T, headerIs func(name, value string) m.Condition) {
 	inBubble(t, perDay(1000, "shop", "bot", "tag", "rest"), func(t *testing.T, node *jatah.Node) {
-		e := ruleSetOf(t, node, ruleFor(node, "shop", m.HeaderIs("Host", "*.shop.example")),
-			ruleFor(node, "bot", m.HeaderIs("User-Agent", "*Bot*")),
-			ruleFor(node, "tag", m.HeaderIs("Tag", "ab*b*ba")), ruleFor(node, "rest"))
+		e := ruleSetOf(t, node, ruleFor(node, "shop", headerIs("Host", "*.shop.example")),
+			ruleFor(node, "bot", headerIs("User-Agent", "*Bot*")),
+			ruleFor(node, "tag", headerIs("Tag", "ab*b*ba")), ruleFor(node, "rest"))
 		charges(t, e, limitName, map[string]string{
 			"GET /|Host: acme.shop.example":            "shop",
 			"GET /|Host: a.b.shop.example":             "shop",
