@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Mapping
+from dataclasses import MISSING, fields
 from typing import Any
 from uuid import UUID
 
@@ -113,6 +114,10 @@ def seconds(body: JSON, name: str) -> float | None:
     return None if millis is None else float(millis) / 1000
 
 
+# The fields of a Decision that have a default, and the same name and value in the API.
+_OPTIONAL = {field.name for field in fields(Decision) if field.default is not MISSING} - {"_local", "rolled_back"}
+
+
 def decision(body: JSON, headers: Mapping[str, str], rolled_back: bool = False) -> Decision:
     return Decision(
         allowed=body.get("allowed") is True,
@@ -130,16 +135,9 @@ def decision(body: JSON, headers: Mapping[str, str], rolled_back: bool = False) 
             if (lower := name.lower()).startswith(("ratelimit", "x-ratelimit-", "retry-after"))
         },
         received=monotonic(),
-        guessed=body.get("guessed", False),
         _local=body.get("local"),
-        empty_share=body.get("empty_share", False),
-        dry_run=body.get("dry_run", False),
-        limit=body.get("limit", ""),
-        key=body.get("key", ""),
-        plan=body.get("plan", ""),
-        mode=body.get("mode", ""),
-        capacity=body.get("capacity", 0),
         rolled_back=rolled_back,
+        **{name: body[name] for name in _OPTIONAL.intersection(body)},
     )
 
 

@@ -13,10 +13,9 @@ import (
 	"strings"
 )
 
-// fullDecision has every field, and none at its default.
-const fullDecision = `{"allowed":true,"limit":"api","key":["a","b"],"plan":"pro","cost":2,"remaining":3,"capacity":7,
-"retry_after_ms":4000,"reset_after_ms":5000,"delay_ms":6000,"mode":"strict","source":"owner","guessed":true,
-"empty_share":true,"dry_run":true,"blocked":true,"reason":"why"}`
+// someFields has the fields of a decision that are not flags, and none at its default.
+const someFields = `{"limit":"api","key":["a","b"],"plan":"pro","cost":2,"remaining":3,"capacity":7,
+"retry_after_ms":4000,"reset_after_ms":5000,"delay_ms":6000,"mode":"strict","source":"owner","reason":"why"}`
 
 // notOfATake lists the fields that only the middleware or an acquire gets.
 var notOfATake = []string{"headers", "local", "permit", "expires_in_ms"}
@@ -38,25 +37,31 @@ func decider(decision string, headers ...string) http.HandlerFunc {
 
 // A field that is added to a decision in the API must reach the callers of each client.
 func everyField(s *scene) {
-	s.connect(op{Addrs: []string{serve(s.T, decider(fullDecision))}})
+	var want map[string]any
+	check(s.T, json.Unmarshal([]byte(someFields), &want))
+	schema := s.section("../../../httpapi/openapi.yaml", `(?m)^    Decision:\n      type: object\n(      .*\n)+`)
+	for _, match := range regexp.MustCompile(`(?m)^ {8}(\w+):\s+\{?(type: boolean)?`).FindAllStringSubmatch(schema, -1) {
+		name, isFlag := match[1], match[2] != ""
+		if isFlag {
+			want[name] = true
+		} else if want[name] == nil && !slices.Contains(notOfATake, name) {
+			s.Fatalf("someFields lacks %s", name)
+		}
+	}
+	decision, err := json.Marshal(want)
+	check(s.T, err)
+	s.connect(op{Addrs: []string{serve(s.T, decider(string(decision)))}})
 	got := map[string]any{}
 	for name, value := range s.do(op{Op: "fields", Limit: "api", Key: []string{"a", "b"}, Cost: 2}).Fields {
 		got[plainName(name)] = value
 	}
-	var want map[string]any
-	check(s.T, json.Unmarshal([]byte(fullDecision), &want))
 	types := s.section("../../../client/node/src/decision.ts", `(?s)interface State.*interface Decisions`)
-	schema := s.section("../../../httpapi/openapi.yaml", `(?m)^    Decision:\n      type: object\n(      .*\n)+`)
-	for _, match := range regexp.MustCompile(`(?m)^ {8}(\w+):`).FindAllStringSubmatch(schema, -1) {
-		name := match[1]
-		if slices.Contains(notOfATake, name) {
-			continue
-		}
-		value, sent := got[plainName(name)], want[name]
+	for name, sent := range want {
+		value := got[plainName(name)]
 		if ms, ok := sent.(float64); ok && strings.HasSuffix(name, "_ms") {
 			sent = ms * map[string]float64{"go": 1e6, "node": 1, "python-sync": 1e-3, "python-async": 1e-3}[s.name]
 		}
-		if sent == nil || fmt.Sprint(value) != fmt.Sprint(sent) {
+		if fmt.Sprint(value) != fmt.Sprint(sent) {
 			s.Errorf("%s: the client has %v, and the node has sent %v", name, value, sent)
 		}
 		// Node copies all fields, but TypeScript knows only those that are declared.
