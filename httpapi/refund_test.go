@@ -29,3 +29,16 @@ func TestARefundAtTheFirstInstantOfAWindow(t *testing.T) {
 		a.want(200, "POST /v1/refund", body+`,"ago_ms":0,"reset_after_ms":60000}`, `"remaining":1000,`)
 	})
 }
+
+// The take has passed only by dry run, so the key gets nothing back. That is no denial.
+func TestARefundOfAnUnpaidTakeSucceeds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		trial := perMinute("trial", 10, 10)
+		trial.DryRun, trial.Parent = true, "total"
+		a := newAPI(t, Config{}, perMinute("total", 100, 100), trial)
+		const body = `{"limit":"trial","key":"u","cost":60`
+		a.want(200, "POST /v1/take", body+`}`, `"dry_run":true`)
+		a.want(200, "POST /v1/refund", body+`,"unpaid":true}`, `"allowed":true`)
+		a.want(200, "POST /v1/take", body+`}`, `"dry_run":true`) // the parent has its tokens again
+	})
+}
