@@ -35,6 +35,15 @@ func (n *Node) Resolve(limit string) (*Limiter, error) {
 	return n.parts.Engine.DefineInline(text, s)
 }
 
+// NoteMiss counts a use of an unknown plan, or of an undefined limit if plan is "". It returns the text for the log,
+// or "" if such a miss has been logged recently.
+func (n *Node) NoteMiss(limit, plan string) (reason string) {
+	if miss, sampled := n.parts.Engine.Misses().Note(limit, plan); sampled {
+		return miss.String()
+	}
+	return ""
+}
+
 // WarnOfLimit logs a warning about a limit, which is a name or an inline definition. Inline definitions share one line
 // a second, because a caller could otherwise write a line with each request.
 func (n *Node) WarnOfLimit(limit, warning string) {
