@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"crypto/tls"
 	"encoding/json"
+	"io"
 	"maps"
+	"net"
 	"net/http"
 	"regexp"
 	"slices"
@@ -21,6 +23,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/test/kit/proctest"
 	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testca"
 )
@@ -44,10 +47,40 @@ type exported struct {
 	labels     map[string][]string // name to values
 }
 
-// exports scrapes a node of a cluster of two that has everything.
+// relayTCP returns an address that passes TCP on to target, but no UDP.
+func relayTCP(t *testing.T, target string) string {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { ln.Close() })
+	pass := func(to, from net.Conn) {
+		_, _ = io.Copy(to, from)
+		to.Close()
+	}
+	go func() {
+		for near, err := ln.Accept(); err == nil; near, err = ln.Accept() {
+			far, err := net.Dial("tcp", target)
+			if err != nil {
+				near.Close()
+				continue
+			}
+			go pass(near, far)
+			go pass(far, near)
+		}
+	}()
+	return ln.Addr().String()
+}
+
+// exports scrapes a node of a cluster of two that has everything, and a tunnel.
 func exports(t *testing.T) (page []byte, metrics map[string]exported) {
 	t.Helper()
-	s := startCluster(t, 2, "--config", configFile(t, everything))[0]
+	binds, config := proctest.Addresses(t, 2), configFile(t, everything)
+	s := startServer(t, "--config", config, "--expect", "2", "--node", "n1", "--bind", binds[0])
+	startServer(t, "--config", config, "--expect", "2", "--node", "n2", "--bind", binds[1], "--join", binds[0],
+		"--advertise", relayTCP(t, binds[1]))
+	s.waitTable(2)
+	wait(t, "a tunnel", func() bool { return strings.Contains(s.get("/metrics"), "jatah_member_over_tcp{") })
 	page = []byte(s.get("/metrics"))
 	parser := expfmt.NewTextParser(model.LegacyValidation)
 	families, err := parser.TextToMetricFamilies(bytes.NewReader(page))

@@ -14,8 +14,8 @@ import (
 	"github.com/jatah-io/jatah/test/kit/testca"
 )
 
-// A mismatched certificate or a bad tokens file stops the whole reload. The next good files apply, and an open
-// connection keeps working.
+// A mismatched certificate is rejected, but keeps no old token valid. The next good files apply, and an open connection
+// keeps working.
 func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 	scale.SkipIfSmall(t)
 	besideOthers(t)
@@ -64,7 +64,9 @@ func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 	if !substr.InOrder(text, "cert_file ... n1.pem ... n1-key.pem") {
 		t.Errorf("the log says %q", text)
 	}
-	expect.Equal(t, "after a broken pair", request(fresh, first), answer{200, 2})
+	s.waitLog("credentials reloaded")
+	expect.Equal(t, "the new token after a broken pair", request(fresh, second), answer{200, 2})
+	expect.Equal(t, "the old token after a broken pair", request(fresh, first), answer{401, 2})
 
 	file("n1-key.pem", good)
 	s.signal(syscall.SIGHUP)
