@@ -109,9 +109,14 @@ func (h hand) underABan(s *servedCluster) {
 	if err != nil {
 		h.Fatal(err)
 	}
-	for range 58 {
-		rules.Middleware(http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil))
+	visit := func(times int) {
+		for range times {
+			rules.Middleware(http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil))
+		}
 	}
+	visit(4)
+	h.says("#denials", "192.0.2.1login3") // cached denials go on record at the next tick, and would then be the last
+	visit(54)
 	s.take("trial", "guest", 100)
 	h.run(chromedp.Navigate(s.url + "?find=login"))
 	h.says("#denials tr:first-child", "192.0.2.1login57")
