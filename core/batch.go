@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
 // Request is one take of [Node.AppendBatch] or [Node.TakeAll].
@@ -99,8 +100,9 @@ type Result struct {
 	Decisions  []Decision
 	Err        error
 
-	reqs   []Request
-	chains chains
+	reqs    []Request
+	chains  chains
+	takenAt clock.Instant // 0 unless the shortcut has read the clock for the receipts
 }
 
 // Receipt returns the receipt of the i-th request of [Node.TakeAll], for [Receipt.Settle]. For a Result that is not OK,
@@ -150,7 +152,7 @@ func takeAll(ctx context.Context, reqs []Request, failOpen, needsChains bool, de
 				decided(i, shortcut.Decision(i), shortcut.OwnDecision(i))
 			}
 			if needsChains {
-				result.chains = chainsOf(shortcut.Receipts, len(reqs))
+				result.chains, result.takenAt = chainsOf(shortcut.Receipts, len(reqs)), shortcut.TakenAt()
 			}
 			return result
 		}

@@ -46,7 +46,12 @@ var errPermitCost = fmt.Errorf("%w: a request for a permit must have a cost of 1
 
 // Hold is [Hold.Take] for an application, which may forget to settle. The Hold is nil unless the Result is OK.
 func (n *Node) Hold(ctx context.Context, reqs []Request, decided Decided) (*Hold, Result) {
-	h := &Hold{node: n}
+	together := new(struct { // one allocation for most holds
+		Hold
+		room [3]heldTake
+	})
+	h := &together.Hold
+	h.node, h.takes = n, together.room[:0]
 	result := h.Take(ctx, reqs, false, decided)
 	if !result.OK {
 		return nil, result
@@ -122,8 +127,9 @@ func (h *Hold) takeTokens(ctx context.Context, tokens []Request, failOpen bool, 
 		}
 		decided(int(t.index), d, own)
 	})
-	if result.OK && len(tokens) > 0 {
-		h.chains, h.takenAt = result.chains, tokens[0].Limiter.Engine().Now()
+	h.chains, h.takenAt = result.chains, result.takenAt
+	if result.OK && len(tokens) > 0 && h.takenAt == 0 {
+		h.takenAt = tokens[0].Limiter.Engine().Now()
 	}
 	return result
 }
