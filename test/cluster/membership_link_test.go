@@ -51,11 +51,11 @@ var shortLinkFaults = []linkFault{
 func TestTheClusterRoutesAroundAFailedLink(t *testing.T) {
 	scale.SkipIfSmall(t)
 	t.Parallel()
-	for _, f := range scale.Pick(shortLinkFaults, linkFaults()) {
+	for _, f := range scale.Night(shortLinkFaults, linkFaults()) {
 		t.Run(f.String(), func(t *testing.T) {
 			lasts := 15 * time.Second
 			if len(f.zones) == 3 { // larger clusters cost too much time
-				lasts = scale.Pick(lasts, time.Minute) // beyond Grace, and two exchanges of the whole state
+				lasts = scale.Night(lasts, time.Minute) // beyond Grace, and two exchanges of the whole state
 			}
 			limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 10}
 			checked.Run(t, limit, 4, func(cc *checked.Cluster) { f.run(cc, lasts) })

@@ -22,10 +22,10 @@ func TestModeHybridKeepsAnHourlyQuotaOnUpTo251Nodes(t *testing.T) {
 	t.Parallel()
 	const servers, quota, withheld = 3, 5000, 250
 	limits := []jatah.Limit{{Name: "quota", Rate: jatah.PerHour(quota), Mode: jatah.Hybrid}}
-	for _, c := range []struct {
+	for _, c := range scale.NightRows(1, []struct {
 		nodes                   int
 		leastExcess, mostExcess float64
-	}{{251, 0, 0}, {261, 1, 10}} {
+	}{{251, 0, 0}, {261, 1, 10}}...) {
 		t.Run(fmt.Sprint(c.nodes, " nodes"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				request := func(at time.Duration, node int, key string, cost int64) workload.Request {

@@ -95,7 +95,7 @@ func TestAnOverloadIsShedToTheFallback(t *testing.T) {
 		{equalPeers, 150, 10 * s, s, 15 * s},
 		{withServers, 150, 35 * s, s, 15 * s}, // longer than a request is retransmitted
 	}
-	for _, c := range scale.Rows(1, cases...) {
+	for _, c := range scale.NightRows(1, cases...) {
 		t.Run(fmt.Sprintf("%v, %d%% for %v", c.shape, c.percent, c.lasts), func(t *testing.T) {
 			inTestbed(t, c.shape, func(b *testbed) {
 				b.capacity.Store(&capacity{b.nodeCapacity(), c.queue})

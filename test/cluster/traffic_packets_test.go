@@ -32,7 +32,7 @@ func TestPacketsByRequestRate(t *testing.T) {
 	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	t.Parallel()
-	for _, row := range scale.Rows(3, []packetRow{
+	for _, row := range scale.NightRows(3, []packetRow{
 		{3, 10, jatah.Hybrid, 10, 28.5, 271},
 		{3, 10, jatah.Strict, 10, 67, 269},
 		{0, 3, jatah.Auto, 0, 74.5, 0},

@@ -37,9 +37,9 @@ const (
 func TestAStallingHostDeniesNobody(t *testing.T) {
 	scale.SkipIfSmall(t)
 	t.Parallel()
-	stalls := scale.Pick([]time.Duration{200, 1000}, []time.Duration{100, 450, 700, 1000})
-	for _, size := range scale.Rows(1, 5, 2, 3, 9, 30) {
-		for _, isLeader := range scale.Rows(1, true, false) {
+	stalls := scale.Night([]time.Duration{200, 1000}, []time.Duration{100, 450, 700, 1000})
+	for _, size := range scale.NightRows(1, 5, 2, 3, 9, 30) {
+		for _, isLeader := range scale.NightRows(1, true, false) {
 			t.Run(fmt.Sprintf("%d nodes, leader %v", size, isLeader), func(t *testing.T) {
 				t.Parallel()
 				synctest.Test(t, func(t *testing.T) { playStalls(t, size, isLeader, stalls) })

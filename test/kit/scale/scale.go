@@ -28,6 +28,17 @@ func Pick[T any](small, large T) T {
 // Rows returns the first n rows of a table at the default scale, and all of them at any other.
 func Rows[T any](n int, rows ...T) []T { return Pick(rows[:n], rows) }
 
+// Night returns small at the scales of "go test" and of the gate, and large beyond them. It is for the slowest tests.
+func Night[T any](small, large T) T {
+	if Times(1) > 2 {
+		return large
+	}
+	return small
+}
+
+// NightRows is like [Rows], but the gate too gets only the first n rows.
+func NightRows[T any](n int, rows ...T) []T { return Night(rows[:n], rows) }
+
 // FirstSeed returns the seed of a test that needs only one.
 func FirstSeed() uint64 { return setting("JATAH_TEST_SEED") }
 
