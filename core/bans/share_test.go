@@ -103,3 +103,10 @@ func TestManyLiftsAtOnce(t *testing.T) {
 		expect.Equal(t, "bans", s.List(""), nil)
 	})
 }
+
+func TestAQueueKeepsTheLongerBanOfAKey(t *testing.T) {
+	var q queue
+	q.add(0, &sharedBan{ID: banID{Key: "eve"}, Left: time.Hour})
+	q.add(0, &sharedBan{ID: banID{Key: "eve"}, Left: time.Minute})
+	expect.Equal(t, "bans", q.next(0), []sharedBan{{ID: banID{Key: "eve"}, Left: time.Hour}})
+}

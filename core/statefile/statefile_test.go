@@ -113,3 +113,14 @@ func TestOnlyTheLastFrameMayBeTorn(t *testing.T) {
 		expect.Equal(t, "changes before the damage", len(changes), whole)
 	}
 }
+
+func TestAHeaderIsNotReadInPart(t *testing.T) {
+	h, _ := readHeader(strings.NewReader(`{"format":"jatah state","version":"five"}` + "\n"))
+	expect.Equal(t, "header", h, stateHeader{})
+}
+
+func TestAWaitEndsWhenTheNodeStops(t *testing.T) {
+	d, polls := Dir{stop: make(chan struct{})}, 0
+	close(d.stop)
+	expect.Equal(t, "done", d.await(func() bool { polls++; return polls > 3 }), false)
+}

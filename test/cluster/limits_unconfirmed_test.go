@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/core/fanout"
+	"github.com/jatah-io/jatah/internal/lib/wire"
+	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
@@ -96,4 +99,31 @@ func TestARemovalCanBeRetriedUntilAServerHasIt(t *testing.T) {
 			expect.Equal(t, "blocks at the server", len(c.Node(1).Overrides("api")), 0)
 		})
 	}
+}
+
+func TestASilentMemberDelaysNothingThatANodeKnowsItself(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartFleet(t, scale.FirstSeed(), 3, 1, confirmedLimits)
+		c.Net.Isolate(testnode.Addr(3))
+		server, began := testnode.Internal(c.Node(1)).Inspect(), time.Now()
+		blocks := []spec.Override{{Prefix: "eve", Block: true}}
+		server.ClusterInfo(t.Context())
+		server.WidenBlocks(t.Context(), "api", blocks)
+		for _, err := range server.UnmatchedBlocks(t.Context(), "api", blocks, false) {
+			t.Error(err)
+		}
+		expect.Equal(t, "wait", time.Since(began), 0)
+	})
+}
+
+func TestAForgetThatHasFailedIsNotConfirmed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartFleet(t, scale.FirstSeed(), 1, 1, confirmedLimits)
+		c.Net.Isolate(testnode.Addr(2))
+		node := testnode.Internal(c.Node(2))
+		_, err := node.Topics().Call(t.Context(), node.Name(), "jatah.forget", wire.Marshal(struct{ Name string }{"n9"}))
+		expect.ErrorSays(t, "the request", err, fanout.ErrBadResponse, "no server has confirmed")
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
+	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 // In a container, each start has a new host name.
@@ -143,5 +144,19 @@ func TestANeighbourWhoseFilesWereCopiedKeepsThem(t *testing.T) {
 			expect.Equal(t, "blocked at "+name, l.Take(t.Context(), "evil", 1).Blocked, true)
 			a.Close()
 		}
+	})
+}
+
+// A member that stops later may return, and then needs its file for its shares of mode split.
+func TestANodeLooksForOrphansOnlyAfterItsStart(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		c := testnode.StartCluster(t, 2, testnode.Config{StateDir: dir})
+		time.Sleep(70 * time.Second)
+		c.Node(2).Close()
+		time.Sleep(70 * time.Second)
+		_, err := os.Stat(filepath.Join(dir, "n2.state"))
+		expect.Is(t, "the file of n2", err, nil)
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/model"
+	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/substr"
 )
 
@@ -71,4 +72,8 @@ func TestWaitsAreSummedOverNodesAndTheAvoidableComeFirst(t *testing.T) {
 	if len(w.out) != 3 || !substr.InOrder(fmt.Sprint(w.out), want) {
 		t.Errorf("got %+v, want three findings: %q", w.out, want)
 	}
+}
+
+func TestAnExactLimitHasNoPrice(t *testing.T) {
+	expect.Equal(t, "price", describeExcess(perMinute(1000, 1000), 3, 1), "")
 }

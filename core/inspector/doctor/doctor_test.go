@@ -38,6 +38,9 @@ func TestFindingsOfANode(t *testing.T) {
 		want   string
 	}{
 		{"well", func(*review, *healthReport) {}, "", false, ""},
+		{"a link to a former process", func(w *review, c *healthReport) {
+			c.Process, w.reports["n1"].Links[0].Reach = 7, cluster.LinkStatus{}
+		}, "", false, ""},
 		{"clock", func(_ *review, c *healthReport) {
 			c.ahead, c.uncertainty = -3*time.Second, 100*time.Millisecond
 		}, "clock", false, "n2 ... 3s behind ... n1"},

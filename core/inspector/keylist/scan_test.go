@@ -7,8 +7,10 @@ import (
 
 	"github.com/jatah-io/jatah/core/inspector/members"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/lib/keys"
 	"github.com/jatah-io/jatah/internal/lib/keyscan"
+	"github.com/jatah-io/jatah/internal/lib/wire"
 	"github.com/jatah-io/jatah/test/kit/testparts"
 )
 
@@ -60,5 +62,15 @@ func TestLaterPagesShareAScan(t *testing.T) {
 	}
 	if !slices.Equal(got, want) || matches > 5*total {
 		t.Errorf("got %d keys in %d matches, want each of %d once, in order, in a few matches", len(got), matches, total)
+	}
+}
+
+func TestAMemberRejectsAScanForTooFewOrTooManyKeys(t *testing.T) {
+	c := testparts.Standalone(t)
+	sc := New(c, members.New(c))
+	for _, count := range []int{0, inspect.MaxKeys + 1} {
+		if _, err := sc.handleScan(t.Context(), "n2", wire.Marshal(ScanRequest{Count: count})); err == nil {
+			t.Errorf("a scan for %d keys has passed", count)
+		}
 	}
 }

@@ -115,6 +115,7 @@ func TestStatsAreBounded(t *testing.T) {
 		t.Fatalf("got %d limits (%v), want at least 2000", len(s.Stats.Limits), err)
 	}
 	expect.Equal(t, "omitted limits", s.Omitted, 6000-len(s.Stats.Limits))
+	expect.InRange(t, "limits that fit with the largest counters", len(s.Stats.Limits), 0, statsBytes/limitBytes)
 	if last := s.Stats.Limits[len(s.Stats.Limits)-1]; !strings.HasSuffix(last.Name, "05999") ||
 		Decisions(&last) != 1 {
 		t.Errorf("the one that is used is not among them: the last is %+v", last)

@@ -7,6 +7,10 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/lib/wire"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 // No payload makes an upgrade panic. What the upgrades of real files contain is tested in server/test/stored.
@@ -30,4 +34,16 @@ func FuzzUpgrade(f *testing.F) {
 			_, _ = Limits(version, false, [][]byte{payload}, Losses{})
 		}
 	})
+}
+
+func TestARecordWithAnUnknownTagIsAnError(t *testing.T) {
+	var list wire.Writer
+	list.Uint(firstRecordTag + 1)
+	if _, err := rewriteRecords(list.Bytes(), snapshotFlat, 0, func(*record) bool { return true }); err == nil {
+		t.Error("the list was accepted")
+	}
+}
+
+func TestAnUnusedWindowStaysEmpty(t *testing.T) {
+	expect.Equal(t, "bytes", len(addTimeLeft(nil, time.Minute, false, 0)), 0)
 }
