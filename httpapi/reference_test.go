@@ -57,7 +57,7 @@ func TestTheReferenceListsExactlyTheCalls(t *testing.T) {
 }
 
 func TestTheReferenceListsExactlyTheProblems(t *testing.T) {
-	slug := regexp.MustCompile(`(?:slug:|slug\w* +=|conflict\(|writeProblem\(w,) ?"([a-z-]+)"`)
+	slug := regexp.MustCompile(`(?:slug:|slug\w* +=|conflict\(|[wW]riteProblem\(w,) ?"([a-z-]+)"`)
 	var types []string
 	for _, dir := range []string{".", "../server/internal/dashboard", "../middleware"} {
 		files, _ := filepath.Glob(dir + "/*.go")
