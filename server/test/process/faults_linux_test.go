@@ -41,7 +41,7 @@ func startWitness(t *testing.T, n int, args ...string) *witness {
 		map[string]*checker.History{}}
 	for i := range 2 * n {
 		w.histories[w.keyOf("yearly", i%n)] = &checker.History{Epoch: clock.At(w.begin), Least: rule,
-			Bucket: checker.Bucket{Rules: []*bucket.Meter{rule}}}
+			Bucket: checker.Bucket{Meters: []*bucket.Meter{rule}}}
 	}
 	return w
 }

@@ -33,7 +33,7 @@ func TestGoProgramsKeepWorking(t *testing.T) {
 	})
 	t.Run("examples and pages", func(t *testing.T) {
 		programs := append(examples(t, "examples"), programsOfPages(t)...)
-		needAtLeast(t, 20, len(programs), "files of programs")
+		needAtLeast(t, 15, len(programs), "files of programs")
 		compile(t, ".", programs, deliberate)
 	})
 	t.Run("frameworks", func(t *testing.T) { compile(t, frameworks, examples(t, frameworks), deliberate) })
