@@ -31,7 +31,8 @@ func TestABurstEndsAtTheFirstDenial(t *testing.T) {
 				t.Fatal(err)
 			}
 			var state State
-			served, now := int64(0), time.Duration(0)
+			var served int64
+			var now time.Duration
 			for ; ; served++ {
 				now = time.Duration(served) * time.Second / time.Duration(perSecond)
 				if outcome, _ := meter.Take(&state, Instant(now), 1); !outcome.OK {

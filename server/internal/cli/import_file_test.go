@@ -221,7 +221,7 @@ func TestOverrideImportRejectsInvalidFiles(t *testing.T) {
 		"":                                                     "empty",
 		"key,plan\na,pro":                                      "at least key,limit",
 		"limit,key,block,expires_at\napi,a,t,2035-01-01":       "name it until",
-		"limit,key,block,untill\napi,a,t,2035-01-01":           "name it until",
+		"limit,key,block,expires\napi,a,t,2035-01-01":          "name it until",
 		"limit,key,block,until\napi,a,t,01/02/2035":            ":2: until is",
 		"limit,key,block\napi,a,maybe":                         "want true or false",
 		"limit,key,plan\napi,1001.0,pro":                       "respelled",
