@@ -187,13 +187,13 @@ func TestLaterChargesDoNotWaitForAStalledNode(t *testing.T) {
 		wantAllowed(t, "the first charge", charge1(t.Context(), c), 499)
 		var stalled sync.WaitGroup
 		defer stalled.Wait()
-		for range 4 {
+		for range 4 { // the node holds the first, and the others leave the queue for requests of their own
 			stalled.Go(func() { charge1(t.Context(), c) })
 			synctest.Wait()
 		}
 		wantError(t, "a take", take1(t.Context(), c).Err, client.ErrUncertain)
 		began := time.Now()
-		wantAllowed(t, "a later charge", charge1(t.Context(), c), 498)
+		wantAllowed(t, "a later charge", charge1(t.Context(), c), 495)
 		expect.InRange(t, "its time", time.Since(began), 0, 50*ms)
 	})
 }

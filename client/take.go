@@ -31,6 +31,7 @@ type take struct {
 	result   attempt
 	answered chan struct{} // buffered, so that the sender never waits for a caller that has left
 	sent     bool          // a sender has the take; guarded by the batcher's lock while it is queued
+	late     bool          // it has waited for queuePatience; guarded like sent
 }
 
 // newTake returns a take without a body. Pass it to [Client.take].
