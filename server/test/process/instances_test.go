@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/test/kit/proctest"
 )
 
@@ -90,6 +91,14 @@ func (f *twoTiers) checkQuotasAcross(fault func()) {
 	var admitted, late [3]int
 	for i := range admitted {
 		admitted[i], late[i] = f.take(fmt.Sprint("user", i), 100, f.instances...)
+	}
+	// A crash loses what an instance has not reported, so the fault begins when the owners have counted all takes.
+	daily := f.servers[0].client().Limiter("daily")
+	for i := range admitted {
+		wait(f.t, "the last deltas", func() bool {
+			state, err := daily.Peek(f.t.Context(), client.Key{fmt.Sprint("user", i)})
+			return err == nil && state.Remaining <= int64(dailyQuota-admitted[i])
+		})
 	}
 	fault()
 	for i := range admitted {
