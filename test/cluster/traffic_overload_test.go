@@ -80,6 +80,7 @@ func (b *testbed) overload(percent int) (stop func()) {
 }
 
 func TestAnOverloadIsShedToTheFallback(t *testing.T) {
+	testnode.NeedUDP(t, "the testbed lets nothing overtake in a stream, though a tunnel reads ahead")
 	scale.SkipIfSmall(t)
 	t.Parallel()
 	const s = time.Second
