@@ -141,7 +141,7 @@ func TestADeadInstanceDelaysOneRecallAndNoViewChange(t *testing.T) {
 
 func TestAnInstanceWaitsForTheRecallOfADistantOne(t *testing.T) {
 	w := mixedWAN(t, 3, 2, inMode(perMinute(100), Auto, FallbackDeny))
-	w.nodes[4].distance = 40 * ms
+	w.nodes[4].distance = 60 * ms // so the recall outlasts the shortest timeout
 	for range 15 {
 		w.giveAllowances()
 	}
