@@ -285,10 +285,12 @@ func (g *testedGateway) wantSpent(t *testing.T, tokens int64) {
 	g.spent[g.customer] = tokens
 }
 
-// wantRequests checks how many calls have counted toward the limit on requests.
+// wantRequests checks how many calls have counted toward the limit on requests. A peek can lag by a tick.
 func (g *testedGateway) wantRequests(t *testing.T, n int64) {
 	t.Helper()
-	expect.Equal(t, "requests that have counted", g.peek(t, "requests", g.customer).Spent, n)
+	counted := func() int64 { return g.peek(t, "requests", g.customer).Spent }
+	wait(t, "a request that has counted", func() bool { return counted() >= n })
+	expect.Equal(t, "requests that have counted", counted(), n)
 }
 
 // beginStop signals the gateway, and waits until it accepts no more calls.
