@@ -38,7 +38,12 @@ func TestABatchedCallHasTheResultOfThatCall(t *testing.T) {
 				t.Errorf("%s of %s: got %s, want an error and %s", c.call, c.item, text, want)
 			}
 		}
-		wantProblem(t, batched.call("POST", "/v1/batch", `{"takes":[],"charges":[]}`), 400, "bad-body", "", "for each")
+		const one = `[{"limit":"api","key":"u","cost":14}]`
+		// Generated clients also send the empty lists. Only a charge can exceed the burst.
+		batched.want(200, "POST /v1/batch", `{"takes":[],"charges":`+one+`,"peeks":[]}`, `"remaining":0`)
+		batched.want(200, "POST /v1/batch", `{"takes":[],"charges":[]}`, `{"results":[]}`)
+		wantProblem(t, batched.call("POST", "/v1/batch", `{"takes":`+one+`,"charges":`+one+`}`), 400, "bad-body", "",
+			"for each")
 		wantProblem(t, batched.call("POST", "/v1/take-all", `{"charges":[]}`), 400, "bad-field", "charges", "takes")
 	})
 }
