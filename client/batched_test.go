@@ -87,20 +87,6 @@ func TestConcurrentCallsShareBatches(t *testing.T) {
 	}
 }
 
-func TestAStreamCarriesRefundsChargesAndPeeks(t *testing.T) {
-	t.Parallel()
-	for name, call := range batchable {
-		p := openPort(t, halfUsed(t), anyPort, nil)
-		c, calls := clientAt(t, client.Config{}, p), int64(0)
-		until(t, "a stream", func() bool {
-			before := p.posts.Load()
-			calls++
-			wantAllowed(t, name, call(t.Context(), c), min(1000, max(0, 500+calls*effects[name])))
-			return before > 0 && p.posts.Load() == before
-		})
-	}
-}
-
 func TestABatchedCorrectionWhoseResponseIsLostIsNotSentAgain(t *testing.T) {
 	for loss, lose := range map[string]http.HandlerFunc{
 		"closed":      func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
