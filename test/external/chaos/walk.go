@@ -11,9 +11,9 @@ import (
 
 // The limits of a walk.
 const (
-	keptLimit  = "kept" // a daily limit: its keys stay in memory
-	keptRate   = 20     // a day, in version 0
-	keptBurst  = 200    // a key reaches the board with 1% of this, so all do within the warm-up
+	keptLimit  = "kept"  // a daily limit: its keys stay in memory
+	keptRate   = 20      // a day, in version 0
+	keptBurst  = 200     // a key reaches the board with 1% of this, so all do within the warm-up
 	shortLimit = "short" // its keys refill, and must then be forgotten
 )
 
