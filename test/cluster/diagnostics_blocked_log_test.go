@@ -23,7 +23,7 @@ type pipe struct {
 	perLine time.Duration
 }
 
-func (p *pipe) logger() *slog.Logger { return slog.New(pipeHandler{p.Logger().Handler(), p}) }
+func (p *pipe) logger() *slog.Logger { return slog.New(pipeHandler{p.Handler(), p}) }
 
 // read lets the reader go on, and waits until it has all lines.
 func (p *pipe) read() {

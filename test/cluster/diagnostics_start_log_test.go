@@ -27,7 +27,7 @@ func TestStartLogsWhatRuns(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var log testlog.Log
-				c.cfg.Node, c.cfg.Logger = "app", log.Logger()
+				c.cfg.Node, c.cfg.Logger = "app", slog.New(log.Handler())
 				if name != "alone" {
 					others := testnode.StartCluster(t, 1, testnode.Config{})
 					c.cfg.Transport = testnode.Transport(t, others.Net, testnode.Addr(2))

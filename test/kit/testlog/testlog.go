@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/jatah-io/jatah/internal/lib/logging"
 )
 
 // Log keeps the records of level Info and above. The zero value is an empty log. It is safe for concurrent use.
@@ -24,8 +26,12 @@ type Record struct {
 	Attrs   map[string]any // by key, without the names of groups
 }
 
-// Logger returns a logger that writes to the log.
-func (l *Log) Logger() *slog.Logger { return slog.New(handler{log: l}) }
+// Logger returns a logger that writes to the log. Jatah neither labels nor queues its lines. A caller waits only
+// briefly for a queued line, so on a busy machine a test would look for it too early.
+func (l *Log) Logger() *slog.Logger { return logging.Direct(logging.Unlabeled(slog.New(l.Handler()))) }
+
+// Handler returns a handler that writes to the log, and that Jatah treats like an application's.
+func (l *Log) Handler() slog.Handler { return handler{log: l} }
 
 // Find returns the records of the level that have all the attributes. An attribute is "key" or "key=value".
 // The value is compared with what fmt.Sprint prints.
