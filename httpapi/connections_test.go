@@ -101,6 +101,10 @@ func TestHeadersAreBounded(t *testing.T) {
 				t.Errorf("a header of %d bytes: got %q, want the status %s", size, got, want)
 			}
 		}
+		request := "GET /healthz HTTP/1.1\r\nHost: x\r\n" + strings.Repeat("a: b\r\n", 5000) + "\r\n"
+		if got := exchangeOn(p.DialFrom("192.0.2.1:9"), request); !strings.HasPrefix(got, "200 ") {
+			t.Errorf("5000 short fields: got %q, want the status 200", got)
+		}
 	})
 }
 

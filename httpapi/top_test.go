@@ -54,7 +54,7 @@ func TestTopOfOddKeys(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 1, 10))
 	l, _ := a.node.Lookup("api")
 	l.Take(t.Context(), "\xff\x00", 1)
-	a.want(200, "GET /v1/top?limit=api", "", `"key":"\ufffd\u0000"`)
+	a.want(200, "GET /v1/top?limit=api", "", `"key":"`+"\ufffd"+`\u0000"`)
 }
 
 // With the option set, every call logs its denials.

@@ -16,7 +16,7 @@ jobs:
     container:
       # This image has no micromamba, so the step kubernetes and the tests of Traefik are skipped. Kubernetes has its
       # own job below.
-      image: golang:1.26 # Debian and root, as .ci/run expects
+      image: golang:1.27 # Debian and root, as .ci/run expects
       # The tests make namespaces and mount small disks. They also need an init that reaps killed processes.
       options: --privileged --init
     env:
@@ -29,6 +29,12 @@ jobs:
         with:
           fetch-depth: 0 # the tests of upgrades need earlier commits
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
       # The runner's user owns the checkout. Git would refuse it to root, and the test of upgrades would be skipped.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - name: Draw the first seed
@@ -55,7 +61,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
       - run: go test ./... -timeout 40m
         env:
@@ -73,7 +79,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
       - run: kind create cluster --kubeconfig "$RUNNER_TEMP/kind" --wait 5m
       # Root installs buildah, and builds the images with it.

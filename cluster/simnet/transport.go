@@ -277,8 +277,7 @@ func (t *Transport) connect(to string, ap netip.AddrPort) (*conn, error) {
 	return client, nil
 }
 
-// sleep ends early when the host shuts down. It avoids timers that expire at once. In a bubble under the race detector,
-// such timers can crash the runtime (Go 1.26, runtime.(*timer).maybeRunChan).
+// sleep ends early when the host shuts down.
 func (t *Transport) sleep(d time.Duration) error {
 	if d <= 0 {
 		select {

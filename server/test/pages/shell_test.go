@@ -59,7 +59,7 @@ func checkCalls(t *testing.T, script string) error {
 			return err
 		}
 		for _, name := range flagName.FindAllString(m[2], -1) {
-			if !strings.Contains(help, name+" ") {
+			if !strings.Contains(help, name+" ") && !strings.Contains(help, name+"[=") {
 				return fmt.Errorf("jatah %s has no flag%s", command, name)
 			}
 		}

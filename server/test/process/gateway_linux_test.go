@@ -57,7 +57,7 @@ func TestGatewayRecipes(t *testing.T) {
 		t.Parallel()
 		const check = "import sys, aiohttp, fastapi, uvicorn; assert sys.version_info >= (3, 10)"
 		if exec.Command("python3", "-c", check).Run() != nil {
-			t.Skip("needs Python 3.10 with aiohttp, FastAPI and uvicorn")
+			t.Skip("needs Python 3.15 with aiohttp, FastAPI and uvicorn")
 		}
 		path := "PYTHONPATH=" + filepath.Join(source, "../../client/python")
 		program := filepath.Join(source, "gateway.py")

@@ -12,8 +12,8 @@ import (
 var java = flag.Bool("java", false, "run TestJava, which needs a JDK and Maven")
 
 const (
-	generator        = "org.openapitools:openapi-generator-cli:7.27.0"
-	dependencyPlugin = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1"
+	generator        = "org.openapitools:openapi-generator-cli:7.29.0"
+	dependencyPlugin = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0"
 )
 
 // TestJava leaves the generator at its defaults, as a user would.

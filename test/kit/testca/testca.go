@@ -33,7 +33,7 @@ func New(t T, dir, file string) *Authority {
 	a := &Authority{t: t, Dir: dir, serial: 1}
 	form := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: file},
 		NotBefore: time.Unix(0, 0), NotAfter: time.Now().Add(1000 * time.Hour),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign} // Python 3.13 requires the usage
+		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign} // Python requires the usage
 	a.key = a.newKey()
 	der, err := x509.CreateCertificate(rand.Reader, form, form, &a.key.PublicKey, a.key)
 	if err == nil {
