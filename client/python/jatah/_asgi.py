@@ -1,6 +1,7 @@
 from collections.abc import Awaitable, Callable, MutableMapping
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
+lazy import asyncio  # it imports ssl
 
 from ._address import UNKNOWN, address_key
 from ._headers import Headers, merge
@@ -9,9 +10,7 @@ from ._preflights import MAX_BODY, is_free
 from ._responses import Verdict
 from ._sync import Client
 from ._types import Key, Quota
-
-if TYPE_CHECKING:
-    from ._async import AsyncClient
+lazy from ._async import AsyncClient
 
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
@@ -38,7 +37,7 @@ class ASGIMiddleware:
     """
 
     def __init__(
-        self, app: Callable[..., Awaitable[None]], client: "AsyncClient", limit: str, *,
+        self, app: Callable[..., Awaitable[None]], client: AsyncClient, limit: str, *,
         key: Option[Key | None] = None, plan: Option[str | None] = None, cost: Option[int | None] = None,
         quota: Option[Quota | None] = None, skip: Option[bool] = False, fallback: Fallback = "local",
         on_error: Callable[[Exception], object] | None = None, address: Option[str | None] = None,
@@ -51,14 +50,14 @@ class ASGIMiddleware:
             "key": key, "plan": plan, "cost": cost, "quota": quota, "skip": skip, "address": address,
             "plain_key": plain_key,
         }
-        self._limiter = Limiter(client._take_or_probe, sleep, limit, options, fallback, on_error)
+        self._limiter = Limiter(client._take_or_probe, asyncio.sleep, limit, options, fallback, on_error)
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
         if scope["type"] not in ("http", "websocket"):
             return await self.app(scope, receive, send)
         verdict = await run(self._limiter.decide(read(scope)))
         if verdict.delay:
-            await sleep(verdict.delay)
+            await asyncio.sleep(verdict.delay)
         if verdict.drop_body:
             return await self._without_body(scope, receive, send, verdict)
         if not verdict.status:
@@ -90,12 +89,6 @@ class ASGIMiddleware:
             free = is_free(status, headers, size)
         finally:
             verdict.settle(free)
-
-
-async def sleep(seconds: float) -> None:
-    import asyncio  # not at the top, because it imports ssl
-
-    await asyncio.sleep(seconds)
 
 
 def read(scope: Message) -> Request:

@@ -7,9 +7,9 @@ from typing import Any
 from . import _batch, _calls, _waiting
 from . import _wire as wire
 from ._async_batcher import Batcher
-from ._cluster import Cluster, Steps, T
+from ._cluster import Cluster, Steps
 from ._event_loop import Scheduler
-from ._kinds import CHARGE, PEEK, REFUND, TAKE, Kind, R
+from ._kinds import CHARGE, PEEK, REFUND, TAKE, Kind
 from ._types import Decision, Key, Quota, Result, State, Take
 
 
@@ -28,20 +28,20 @@ class LoopState:
         self.probes: set[asyncio.Task[None]] = set()
         self.waiting = _waiting.WaitQueues()
 
-    def start(self, steps: Steps[T]) -> "asyncio.Task[T]":
+    def start[T](self, steps: Steps[T]) -> asyncio.Task[T]:
         return self.scheduler.spawn(self._run(steps))
 
     async def post(self, op: str, body: wire.JSON) -> _calls.Answer:
         return await asyncio.shield(self.start(self.calls.post(op, body)))
 
-    def call(self, kind: Kind[R], body: wire.JSON) -> Awaitable[R]:
+    def call[R](self, kind: Kind[R], body: wire.JSON) -> Awaitable[R]:
         """Make a refund, a charge or a peek, in a batch if the nodes have offered that."""
         batcher: Batcher[R] = self._batchers[kind]
         if self.calls.cluster.batched.get(kind.op) and not batcher.is_full():
             return batcher.take(wire.dump(body))
         return asyncio.shield(self.start(self.calls.alone(kind, body)))
 
-    async def _run(self, steps: Steps[T]) -> T:
+    async def _run[T](self, steps: Steps[T]) -> T:
         await asyncio.sleep(0)  # a loop that was blocked first notices the connections that were closed meanwhile
         return await self.transport.run(steps)
 
@@ -93,7 +93,7 @@ class AsyncClient:
             try:
                 if not turn.is_set():
                     await asyncio.wait_for(turn.wait(), _waiting.seconds_until(end))
-            except asyncio.TimeoutError:
+            except TimeoutError:
                 raise _waiting.too_late() from None
             if queue.request and not queue.request.done():
                 await asyncio.wait([queue.request], timeout=_waiting.seconds_until(end))
@@ -131,7 +131,7 @@ class AsyncClient:
         await state.scheduler.drain()
         await state.transport.close_idle()
 
-    async def __aenter__(self) -> "AsyncClient":
+    async def __aenter__(self) -> AsyncClient:
         return self
 
     async def __aexit__(self, *exc_info: object) -> None:

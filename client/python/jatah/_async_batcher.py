@@ -2,19 +2,19 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, Generic
+from typing import Any
 
 from . import _batch
 from . import _wire as wire
 from ._calls import Calls
 from ._cluster import Cluster, Steps
 from ._event_loop import Scheduler
-from ._kinds import Kind, R
+from ._kinds import Kind
 from ._types import Error, UnavailableError
 
 
-class Entry(_batch.Entry, Generic[R]):
-    def __init__(self, take: bytes, end: float, future: "asyncio.Future[R]", persistent: bool) -> None:
+class Entry[R](_batch.Entry):
+    def __init__(self, take: bytes, end: float, future: asyncio.Future[R], persistent: bool) -> None:
         super().__init__(take, end)
         self.future = future
         self._persistent = persistent
@@ -31,7 +31,7 @@ class Entry(_batch.Entry, Generic[R]):
             self.future.set_result(outcome)
 
 
-class Batcher(Generic[R]):
+class Batcher[R]:
     """Batches the takes of one event loop. Each batch has its own task, so a cancelled caller disturbs no other."""
 
     def __init__(
@@ -50,7 +50,7 @@ class Batcher(Generic[R]):
     def is_full(self) -> bool:
         return len(self._queue) >= _batch.MAX_QUEUED
 
-    def take(self, take: bytes) -> "asyncio.Future[R]":
+    def take(self, take: bytes) -> asyncio.Future[R]:
         if self.is_full():
             raise UnavailableError(_batch.QUEUE_FULL, uncertain=False, must_deny=True)
         end = self._scheduler.clock.now() + self._seconds

@@ -15,7 +15,7 @@ from aiohttp.abc import AbstractResolver
 from yarl import URL
 
 from ._async_stream import Stream
-from ._cluster import BATCH_PATH, IDLE, MAX_UNBATCHED, Cluster, Failure, Lookup, Node, Request, Response, Steps, T
+from ._cluster import BATCH_PATH, IDLE, MAX_UNBATCHED, Cluster, Failure, Lookup, Node, Request, Response, Steps
 from ._event_loop import Deadline, Scheduler
 from ._failures import failed_lookup, out_of_descriptors, rejects_tls
 from ._lookup import addresses, remember
@@ -82,7 +82,7 @@ class Pool:
         await self.session.close()
 
 
-def start_lookup(loop: asyncio.AbstractEventLoop, node: Node) -> "asyncio.Future[list[str] | Failure]":
+def start_lookup(loop: asyncio.AbstractEventLoop, node: Node) -> asyncio.Future[list[str] | Failure]:
     """Resolve in a daemon thread.
 
     An executor would keep the process from exiting while a lookup hangs. The application may also fill that of the
@@ -112,9 +112,9 @@ class Transport:
         self._pools: dict[tuple[Node, str], Pool] = {}
         # Calls share the lookup of a name, so one that hangs occupies only one thread.
         self._lookups: dict[Node, asyncio.Future[list[str] | Failure]] = {}
-        self._closer: AsyncGenerator[None, None] | None = None
+        self._closer: AsyncGenerator[None] | None = None
 
-    async def run(self, steps: Steps[T]) -> T:
+    async def run[T](self, steps: Steps[T]) -> T:
         result: Any = None
         while True:
             try:
@@ -135,7 +135,7 @@ class Transport:
         for pool in [self._pools.pop(address) for address in idle]:
             await pool.close()
 
-    async def _close_with_loop(self) -> AsyncGenerator[None, None]:
+    async def _close_with_loop(self) -> AsyncGenerator[None]:
         """asyncio.run closes all generators at its end, and asyncio has no other hook for that moment."""
         try:
             yield

@@ -2,12 +2,11 @@
 
 from collections import deque
 from collections.abc import Iterator, Sequence
-from typing import TypeVar
 
 from . import _wire as wire
 from ._clock import Clock
 from ._cluster import BATCH_PATH, Call, Cluster, Steps
-from ._kinds import TAKE, Kind, R
+from ._kinds import TAKE, Kind
 from ._types import Error, InvalidError, UnavailableError
 
 MAX_TAKES = 256  # in a batch
@@ -32,10 +31,7 @@ class Entry:
         return False
 
 
-E = TypeVar("E", bound=Entry)
-
-
-def shed(queue: deque[E], seconds: float, clock: Clock) -> Iterator[E]:
+def shed[E: Entry](queue: deque[E], seconds: float, clock: Clock) -> Iterator[E]:
     """Remove the takes that have less than half of their `seconds` left, which the node keeps.
 
     Under a backlog every batch would otherwise expire before its response, and a healthy node would seem silent.
@@ -44,7 +40,7 @@ def shed(queue: deque[E], seconds: float, clock: Clock) -> Iterator[E]:
         yield queue.popleft()
 
 
-def fill(batch: list[E], queue: deque[E]) -> None:
+def fill[E: Entry](batch: list[E], queue: deque[E]) -> None:
     """Move the oldest takes from the queue to the batch, as many as fit."""
     size = len(ENVELOPE) + sum(len(entry.take) + 1 for entry in batch)
     while queue and len(batch) < MAX_TAKES:
@@ -55,7 +51,9 @@ def fill(batch: list[E], queue: deque[E]) -> None:
             batch.append(entry)
 
 
-def send(cluster: Cluster, clock: Clock, kind: Kind[R], batch: Sequence[Entry], end: float) -> Steps[list[R | Error]]:
+def send[R](
+    cluster: Cluster, clock: Clock, kind: Kind[R], batch: Sequence[Entry], end: float
+) -> Steps[list[R | Error]]:
     """Return an outcome for each take. Takes whose deadline is before `end` give up by themselves."""
     body = ENVELOPE % (kind.op.encode(), b",".join([entry.take for entry in batch]))
     try:
@@ -70,7 +68,7 @@ def send(cluster: Cluster, clock: Clock, kind: Kind[R], batch: Sequence[Entry], 
     return [outcome(kind, result) for result in results]
 
 
-def goes_alone(kind: Kind[R], outcome: R | Error) -> bool:
+def goes_alone[R](kind: Kind[R], outcome: R | Error) -> bool:
     """Report whether a call now gets a request of its own, because its batch has certainly not applied it.
 
     For all kinds but takes, a batch is only a shortcut, which a node of the previous release rejects.
@@ -85,7 +83,7 @@ def probe(cluster: Cluster, clock: Clock, take: bytes) -> Steps[None]:
     yield from cluster.send(Call(BATCH_PATH, ENVELOPE % (b"take", take), clock.now() + cluster.timeout), clock)
 
 
-def outcome(kind: Kind[R], result: wire.JSON) -> R | Error:
+def outcome[R](kind: Kind[R], result: wire.JSON) -> R | Error:
     problem = result.get("error")
     if problem is None:
         return kind.parse(result, result.get("headers", {}))

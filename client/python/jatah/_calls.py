@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 from . import _wire as wire
 from ._clock import Clock
 from ._cluster import Call, Cluster, Steps
-from ._kinds import Kind, R
+from ._kinds import Kind
 from ._monotonic import monotonic
 from ._types import Decision, InvalidError, Take
 
@@ -44,7 +44,7 @@ class Calls:
         call = Call(f"/v1/{op}", wire.dump(body), self._clock.now() + min(seconds, self.cluster.timeout))
         return (yield from self.cluster.send(call, self._clock))
 
-    def alone(self, kind: Kind[R], body: wire.JSON, end: float = math.inf) -> Steps[R]:
+    def alone[R](self, kind: Kind[R], body: wire.JSON, end: float = math.inf) -> Steps[R]:
         """Make a refund, a charge or a peek in a request of its own, and note whether the node offers batches."""
         end = min(end, self._clock.now() + self.cluster.timeout * kind.timeouts)
         if kind.repeatable:

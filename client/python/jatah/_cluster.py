@@ -5,18 +5,14 @@ import random
 from collections.abc import Generator, Iterable, Mapping
 from dataclasses import dataclass
 from time import monotonic
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, Union
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
+lazy import ssl  # gevent must patch it first
 
 from . import _wire as wire
 from ._clock import Clock
 from ._outage import Outage
 from ._types import UnavailableError
-
-if TYPE_CHECKING:
-    import ssl
-
-T = TypeVar("T")
 
 BATCH_PATH = "/v1/batch"
 ROUNDS = 4  # through all nodes, for a call that decides
@@ -68,13 +64,13 @@ class Request(NamedTuple):
 
     node: Node
     ip: str
-    call: "Call"
+    call: Call
     seconds: float
     connect_seconds: float
 
 
-Step = Union[Lookup, Request, float]  # a number is a pause in seconds
-Steps = Generator[Step, Any, T]
+type Step = Lookup | Request | float  # a number is a pause in seconds
+type Steps[T] = Generator[Step, Any, T]
 
 
 class Response(NamedTuple):
@@ -131,7 +127,7 @@ def backoff(rounds: int) -> float:
 class Cluster:
     """What a client knows of the nodes. It needs no lock: a race between threads only changes the choice of node."""
 
-    def __init__(self, addrs: str | Iterable[str], token: str, tls: "ssl.SSLContext | None", timeout: float) -> None:
+    def __init__(self, addrs: str | Iterable[str], token: str, tls: ssl.SSLContext | None, timeout: float) -> None:
         scheme = "https://" if tls else "http://"
         addrs = [addrs] if isinstance(addrs, str) else addrs
         self.nodes = [Node((addr if "://" in addr else scheme + addr).rstrip("/")) for addr in addrs]
@@ -154,10 +150,8 @@ class Cluster:
         self._last_failure = ""  # of any attempt since the last answer
         self.outage: Outage | None = None  # from a failure after a whole timeout of silence until the next answer
 
-    def tls(self) -> "ssl.SSLContext":
+    def tls(self) -> ssl.SSLContext:
         if self._tls is None:
-            import ssl
-
             self._tls = ssl.create_default_context()
         return self._tls
 

@@ -8,7 +8,6 @@ from types import TracebackType
 from typing import Any
 
 from ._clock import Clock
-from ._cluster import T
 
 
 class Scheduler:
@@ -20,7 +19,7 @@ class Scheduler:
         self.checks: set[Callable[[float], None]] = set()  # called with the clock's time at each tick
         self._tasks: set[asyncio.Task[Any]] = set()
 
-    def spawn(self, work: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         # A batch serves many callers, so it must not inherit the trace or other context of the first.
         # create_task would use the loop's task factory, and Sentry's reports even the errors that a caller handles.
         task = contextvars.Context().run(lambda: asyncio.Task(work, loop=self.loop))
@@ -34,7 +33,7 @@ class Scheduler:
         while self._tasks:
             await asyncio.wait(self._tasks)
 
-    def _forget(self, task: "asyncio.Task[Any]") -> None:
+    def _forget(self, task: asyncio.Task[Any]) -> None:
         self._tasks.discard(task)
         if not task.cancelled():
             task.exception()  # or asyncio would log the error of a call whose caller has left

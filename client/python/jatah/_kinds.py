@@ -2,16 +2,13 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from . import _wire as wire
 from ._cluster import MAX_UNBATCHED
 
-R = TypeVar("R")
-
 
 @dataclass(frozen=True, eq=False)
-class Kind(Generic[R]):
+class Kind[R]:
     op: str  # as in /v1/take
     parse: Callable[[wire.JSON, Mapping[str, str]], R]  # reads a result and its headers
     # The most batches in flight. A stalled node holds corrections long after the client has left it, and later ones

@@ -6,7 +6,7 @@ import math
 from collections.abc import Awaitable, Callable, Generator, Mapping
 from functools import partial
 from time import monotonic
-from typing import Any, Literal, NamedTuple, TypeVar, Union
+from typing import Any, Literal, NamedTuple
 from urllib.parse import parse_qsl, quote_from_bytes
 
 from . import _credentials as credentials
@@ -22,11 +22,10 @@ from ._proxies import HIDDEN_CLIENTS, hides_client
 from ._responses import Verdict
 from ._types import Decision, Error, InvalidError, UnavailableError
 
-T = TypeVar("T")
-Option = Union[T, Callable[[Any], T], Callable[[Any], Awaitable[T]]]
+type Option[T] = T | Callable[[Any], T] | Callable[[Any], Awaitable[T]]
 Fallback = Literal["local", "deny"]
 # The logic is a generator that yields whatever may be awaitable. ASGI awaits that, and WSGI sends it straight back.
-Flow = Generator[Any, Any, T]
+type Flow[T] = Generator[Any, Any, T]
 
 log = logging.getLogger("jatah")
 

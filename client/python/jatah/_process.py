@@ -1,11 +1,8 @@
 import os
 from collections.abc import Callable
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
-class PerProcess(Generic[T]):
+class PerProcess[T]:
     """A value that each process creates at its first use.
 
     A forked child must not share its parent's connections, or inherit a lock that another thread held. Late creation

@@ -8,7 +8,6 @@ import math
 from abc import ABC, abstractmethod
 from collections import deque
 from time import monotonic
-from typing import Generic, TypeVar
 
 from ._cluster import Response
 from ._kinds import TAKE
@@ -53,10 +52,7 @@ class Stream(ABC):
         """Drop the connection without waiting."""
 
 
-S = TypeVar("S", bound=Stream)
-
-
-class Streams(Generic[S]):
+class Streams[S: Stream]:
     """The streams to one IP address. It needs no lock: a race between threads only changes how many are opened."""
 
     def __init__(self) -> None:

@@ -1,19 +1,17 @@
 import threading
 import time
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import ssl  # gevent must patch it first
 
 from . import _calls, _waiting
 from . import _wire as wire
 from ._clock import Clock
 from ._cluster import Cluster
-from ._kinds import CHARGE, PEEK, REFUND, TAKE, Kind, R
+from ._kinds import CHARGE, PEEK, REFUND, TAKE, Kind
 from ._process import PerProcess
 from ._sync_batcher import Batcher
 from ._types import Decision, Key, Quota, Result, State, Take
-
-if TYPE_CHECKING:
-    import ssl
 
 
 class ProcessState:
@@ -35,7 +33,7 @@ class ProcessState:
     def post(self, op: str, body: wire.JSON) -> _calls.Answer:
         return self.transport.run(self.calls.post(op, body))
 
-    def call(self, kind: Kind[R], body: wire.JSON) -> R:
+    def call[R](self, kind: Kind[R], body: wire.JSON) -> R:
         """Make a refund, a charge or a peek, in a batch if the nodes have offered that."""
         batcher: Batcher[R] = self._batchers[kind]
         if self.calls.cluster.batched.get(kind.op):
@@ -56,7 +54,7 @@ class Client:
     """
 
     def __init__(
-        self, addrs: str | Iterable[str], *, token: str = "", tls: "ssl.SSLContext | None" = None, timeout: float = 1.0
+        self, addrs: str | Iterable[str], *, token: str = "", tls: ssl.SSLContext | None = None, timeout: float = 1.0
     ) -> None:
         self._cluster = cluster = Cluster(addrs, token, tls, timeout)
         self._state = PerProcess(lambda: ProcessState(cluster))
@@ -113,7 +111,7 @@ class Client:
         state.probes.stop()
         state.transport.close_idle()
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Client:
         return self
 
     def __exit__(self, *exc_info: object) -> None:

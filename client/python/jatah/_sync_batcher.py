@@ -1,18 +1,18 @@
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Any, Generic
+from typing import Any
 
 from . import _batch
 from . import _wire as wire
 from ._calls import Calls
 from ._clock import Clock
 from ._cluster import Cluster, Steps
-from ._kinds import Kind, R
+from ._kinds import Kind
 from ._types import Error, UnavailableError
 
 
-class Entry(_batch.Entry, Generic[R]):
+class Entry[R](_batch.Entry):
     def __init__(self, take: bytes, end: float) -> None:
         super().__init__(take, end)
         self.queued = True
@@ -22,7 +22,7 @@ class Entry(_batch.Entry, Generic[R]):
         self.wakeup.acquire()
 
 
-class Batcher(Generic[R]):
+class Batcher[R]:
     """Batches the takes of many threads, without a thread of its own that a fork would lose.
 
     Every take joins the queue. Whenever another batch may start, the oldest takes leave the queue, and the thread of

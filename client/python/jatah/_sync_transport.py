@@ -8,7 +8,7 @@ from collections import deque
 from typing import Any, cast
 
 from ._clock import Clock
-from ._cluster import IDLE, MAX_UNBATCHED, Cluster, Failure, Lookup, Node, Request, Response, Steps, T
+from ._cluster import IDLE, MAX_UNBATCHED, Cluster, Failure, Lookup, Node, Request, Response, Steps
 from ._connection import Connection, readable
 from ._failures import out_of_descriptors, rejects_tls
 from ._lookup import resolve
@@ -27,7 +27,7 @@ class Transport:
         self._idle: dict[tuple[Node, str], deque[tuple[float, Connection]]] = {}  # oldest first
         self._streams: dict[tuple[Node, str], Streams[Stream]] = {}
 
-    def run(self, steps: Steps[T]) -> T:
+    def run[T](self, steps: Steps[T]) -> T:
         result: Any = None
         while True:
             try:

@@ -3,9 +3,7 @@
 import hashlib
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TypeVar
 
-V = TypeVar("V")
 Name = str | bytes
 
 MAX_ENTRIES = 10_000
@@ -21,7 +19,7 @@ def name_of(value: object) -> Name:
     return value if isinstance(value, str) and len(value) <= MAX_NAME else digest(repr(value).encode())
 
 
-class Table(dict[Name, V]):
+class Table[V](dict[Name, V]):
     """A dict that evicts the tenth of its entries with the lowest rank when it is full.
 
     It has no lock, so a forked child can go on using it. Threads that race may each add one entry too many.

@@ -1,9 +1,9 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, Union
+from typing import NamedTuple
 from uuid import UUID
 
-Key = Union[str, int, UUID, Sequence[Union[str, int, UUID]]]  # 42 and "42" are the same key
+Key = str | int | UUID | Sequence[str | int | UUID]  # 42 and "42" are the same key
 
 
 class Error(Exception):

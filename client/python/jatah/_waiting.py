@@ -9,16 +9,14 @@ import threading
 from collections import OrderedDict
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
+lazy import asyncio  # it imports ssl
 
 from . import _wire as wire
 from ._calls import Calls
 from ._cluster import Steps, backoff
 from ._monotonic import monotonic
 from ._types import DeadlineError, Decision, InvalidError, UnavailableError
-
-if TYPE_CHECKING:
-    import asyncio
 
 MAX_WAIT_MS = 60_000  # the longest delay that a node books
 BLOCKED_PAUSE = 5.0  # seconds; a block may be lifted long before it expires
@@ -56,7 +54,7 @@ class WaitQueue:
     def __init__(self, subject: wire.JSON) -> None:
         self.waiters: OrderedDict[Waiter, None] = OrderedDict()
         self.last: Waiter | None = None  # the newest of them, which the head may read without the lock
-        self.request: "asyncio.Task[float] | None" = None  # a booking in flight, which outlives a cancelled head
+        self.request: asyncio.Task[float] | None = None  # a booking in flight, which outlives a cancelled head
         self.due = -math.inf  # when the booked tokens may be used, by monotonic()
         self._subject = subject
         self._tokens = 0

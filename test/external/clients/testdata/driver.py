@@ -160,7 +160,7 @@ async def outcome(work):
         return await work
     except jatah.UnavailableError as error:
         return {"error": "uncertain" if error.uncertain else "unavailable", "detail": str(error)}
-    except (jatah.DeadlineError, asyncio.TimeoutError) as error:
+    except (TimeoutError, jatah.DeadlineError) as error:
         return {"error": "deadline", "detail": str(error)}
     except (jatah.InvalidError, TypeError, ValueError) as error:
         return {"error": "invalid", "detail": repr(error)}
