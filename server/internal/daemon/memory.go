@@ -72,8 +72,9 @@ func nextCollection() <-chan struct{} {
 // binary's code, and for what a flood allocates during one collection.
 //
 // More may be in use, as when a state file is beyond the default bound. The limit then stays above that, because the
-// collector would otherwise take half of the CPU, and free nothing.
-func softLimit(keys, inUse int64) int64 { return max(keys+keys/4+110<<20, inUse+64<<20) }
+// collector would otherwise take half of the CPU, and free nothing. A small heap gets less room, or a flood that stays
+// within its budgets would lift the limit out of the container.
+func softLimit(keys, inUse int64) int64 { return max(keys+keys/4+110<<20, inUse+min(inUse/4, 64<<20)) }
 
 // gcPercent allows as much garbage as the collector has to scan, and 8 MiB more. It goes in steps of 10 from 20 to
 // 100, and then in steps of 100 to 400. It goes no higher, because Go's smallest heap is 4 MiB for each 100.

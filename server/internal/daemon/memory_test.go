@@ -32,7 +32,11 @@ func TestACollectionIsNoticed(t *testing.T) {
 }
 
 func TestTheSoftLimitStaysAboveWhatIsInUse(t *testing.T) {
-	for _, c := range []struct{ keys, inUse, want int64 }{{256, 0, 430}, {256, 340, 430}, {448, 2000, 2064}} { // MiB
+	for _, c := range []struct{ keys, inUse, want int64 }{ // MiB
+		{256, 0, 430}, {256, 340, 430}, {448, 2000, 2064},
+		{80, 165, 210}, // a full node of the chart under a flood
+		{80, 240, 300}, // the same with many instances
+	} {
 		if got := softLimit(c.keys<<20, c.inUse<<20) >> 20; got != c.want {
 			t.Errorf("softLimit(%d, %d) = %d, want %d", c.keys, c.inUse, got, c.want)
 		}
