@@ -44,8 +44,8 @@ func TestAParameterThatMayBeIgnoredIsNotCheaperThanNone(t *testing.T) {
 			"GET /?a#&rows=2":                            "20",
 		})
 		charges(t, pricedBy(t, node, m.Body("rows")), costText, map[string]string{
-			form + "a#&rows=2":          "2",
-			form + padding + "a&rows=2": "20",
+			form + "a#&rows=2":                                        "2",
+			form + padding + "a&rows=2":                               "20",
 			parts + strings.Repeat(part, 999) + onePart("rows", "2"):  "2",
 			parts + strings.Repeat(part, 1000) + onePart("rows", "2"): "20",
 		})
