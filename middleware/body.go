@@ -95,7 +95,9 @@ const (
 func (q *Request) hasReadableType() bool {
 	mediaType, header := q.mediaType(), strings.ToLower(q.Header.Get("Content-Type"))
 	if mediaType == multipartType { // its random boundary may contain "xml", but not a whole type
-		return !strings.Contains(header, "application/xml") && !strings.Contains(header, "text/xml")
+		// Some readers obey the extended parameter boundary* of RFC 2231, and others ignore it. No client needs it.
+		return !strings.Contains(header, "application/xml") && !strings.Contains(header, "text/xml") &&
+			!strings.Contains(header, "boundary*")
 	}
 	if strings.Contains(header, "xml") {
 		return false

@@ -2,6 +2,7 @@ package middleware_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/jatah-io/jatah"
@@ -71,5 +72,29 @@ func TestABodyThatMayGetAnotherDecoderIsRejected(t *testing.T) {
 			header := `Content-Type: multipart/form-data; boundary=b; x="` + inner + `"`
 			charges(t, e, keyText, map[string]string{"POST /|" + header + "||<a><User>ada</User></a>\r\n--b--\r\n": "400"})
 		}
+	})
+}
+
+// Go reads the plain parameters of a multipart form, and Werkzeug the extended ones of RFC 2231.
+func TestExtendedParametersHideNoPart(t *testing.T) {
+	const parts = "POST /|" + asParts + "||"
+	twoForms := "||" + strings.ReplaceAll(onePart("rows", "1"), "--x", "--y") + onePart("rows", "50")
+	upload := strings.TrimSuffix(onePart(`file; filename=a.txt; filename*=utf-8''a.txt`, "text"), "--x--\r\n")
+	inBubble(t, perDay(10000, "api"), func(t *testing.T, node *jatah.Node) {
+		charges(t, pricedBy(t, node, middleware.Body("rows")), costText, map[string]string{
+			parts + upload + onePart("rows", "2"): "2", // as .NET sends it
+
+			"POST /|" + asParts + "; boundary*=utf-8''y" + twoForms: "400",
+			"POST /|" + asParts + "; Boundary*0=y" + twoForms:       "400",
+
+			parts + onePart(`a; name*=utf-8''rows`, "50"):    "50",
+			parts + onePart(`a; name*0=ro; name*1=ws`, "50"): "50",
+			parts + onePart(`rows; name*=utf-8''a`, "50"):    "50",
+			parts + onePart(`rows; a=1; a=2`, "50"):          "50",
+			parts + onePart(`a; name*=utf-8''rows`, "2"):     "20",
+			parts + onePart(`rows; name*=utf-8''a`, "2"):     "20",
+			parts + onePart(`rows; filename*0=a`, "2"):       "20",
+			parts + onePart(`rows; name*=utf-8''rows`, "2"):  "2",
+		})
 	})
 }
