@@ -55,7 +55,7 @@ func TestGatewayRecipes(t *testing.T) {
 	})
 	t.Run("Python", func(t *testing.T) {
 		t.Parallel()
-		const check = "import sys, aiohttp, fastapi, uvicorn; assert sys.version_info >= (3, 10)"
+		const check = "import sys, aiohttp, fastapi, uvicorn; assert sys.version_info >= (3, 15)"
 		if exec.Command("python3", "-c", check).Run() != nil {
 			t.Skip("needs Python 3.15 with aiohttp, FastAPI and uvicorn")
 		}
