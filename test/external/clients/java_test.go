@@ -12,7 +12,7 @@ import (
 var java = flag.Bool("java", false, "run TestJava, which needs a JDK and Maven")
 
 const (
-	generator        = "org.openapitools:openapi-generator-cli:7.29.0"
+	generator        = "org.openapitools:openapi-generator-cli:7.27.0"
 	dependencyPlugin = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0"
 )
 
