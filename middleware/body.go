@@ -95,9 +95,7 @@ const (
 func (q *Request) hasReadableType() bool {
 	mediaType, header := q.mediaType(), strings.ToLower(q.Header.Get("Content-Type"))
 	if mediaType == multipartType { // its random boundary may contain "xml", but not a whole type
-		// Some readers obey the extended parameter boundary* of RFC 2231, and others ignore it. No client needs it.
-		return !strings.Contains(header, "application/xml") && !strings.Contains(header, "text/xml") &&
-			!strings.Contains(header, "boundary*")
+		return !strings.Contains(header, "application/xml") && !strings.Contains(header, "text/xml")
 	}
 	if strings.Contains(header, "xml") {
 		return false
@@ -108,6 +106,17 @@ func (q *Request) hasReadableType() bool {
 	}
 	resemblesForm := strings.HasPrefix(mediaType, formType) || strings.HasPrefix(mediaType, multipartType)
 	return strings.HasSuffix(mediaType, "+json") && !resemblesForm
+}
+
+// hasExtendedBoundary reports whether the Content-Type has the parameter boundary* of RFC 2231. Some applications obey
+// it and others ignore it, so they would read different forms. No client needs it.
+func (q *Request) hasExtendedBoundary() bool {
+	for parameter := range strings.SplitSeq(strings.ToLower(q.Header.Get("Content-Type")), ";") {
+		if strings.HasPrefix(strings.TrimSpace(parameter), "boundary*") {
+			return true
+		}
+	}
+	return false
 }
 
 // opaqueBody reports whether an application may decode the body to something other than the middleware sees.

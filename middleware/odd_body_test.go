@@ -85,6 +85,7 @@ func TestExtendedParametersHideNoPart(t *testing.T) {
 			parts + upload + onePart("rows", "2"): "2", // as .NET sends it
 
 			"POST /|" + asParts + "; boundary*=utf-8''y" + twoForms: "400",
+			"POST /|" + asParts + ";\u00a0boundary*0=y" + twoForms:  "400",
 			"POST /|" + asParts + "; Boundary*0=y" + twoForms:       "400",
 
 			parts + onePart(`a; name*=utf-8''rows`, "50"):    "50",
@@ -96,5 +97,17 @@ func TestExtendedParametersHideNoPart(t *testing.T) {
 			parts + onePart(`rows; filename*0=a`, "2"):       "20",
 			parts + onePart(`rows; name*=utf-8''rows`, "2"):  "2",
 		})
+	})
+}
+
+// Uploaders that are written by hand often choose a boundary of asterisks and a word.
+func TestABoundaryMayResembleAParameter(t *testing.T) {
+	inBubble(t, perDay(10000, "api"), func(t *testing.T, node *jatah.Node) {
+		want := map[string]string{}
+		for _, boundary := range []string{"*****Boundary*****", `"**boundary**"`, "boundary*"} {
+			form := strings.ReplaceAll(onePart("rows", "2"), "--x", "--"+strings.Trim(boundary, `"`))
+			want["POST /|Content-Type: multipart/form-data; boundary="+boundary+"||"+form] = "2"
+		}
+		charges(t, pricedBy(t, node, middleware.Body("rows")), costText, want)
 	})
 }
