@@ -3,8 +3,10 @@ package decode
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -25,7 +27,9 @@ func StreamJSON(b []byte, each func(Value)) (Value, error) {
 		}
 		return Value{}, fmt.Errorf("it is not JSON: %w", err)
 	}
-	r := jsonReader{text: b, each: each}
+	// These options accept what json.Valid accepts. The text is UTF-8, but may escape half of a surrogate pair.
+	tokens := jsontext.NewDecoder(bytes.NewBuffer(b), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	r := jsonReader{tokens: tokens, each: each}
 	return r.value(), nil
 }
 
@@ -43,12 +47,10 @@ func placeOf(b []byte, end int) string {
 	return fmt.Sprintf("line %d, column %d", line, column)
 }
 
-// A jsonReader splits a text that is known to be valid JSON. json.Decoder.Token would do, but it builds a syntax error
-// at the end of each value, which makes it several times slower.
+// A jsonReader builds the values of a text that is known to be valid JSON, so its decoder returns no errors.
 type jsonReader struct {
-	text []byte
-	at   int
-	each func(Value) // see StreamJSON; nil within a list
+	tokens *jsontext.Decoder
+	each   func(Value) // see StreamJSON; nil within a list
 	// open has the members so far of the groups that are still open. Each group gets a copy of the right size when it
 	// closes, which saves growing a slice for each of the many small groups in a list.
 	open []Member
@@ -56,9 +58,9 @@ type jsonReader struct {
 
 // value reads the next value.
 func (r *jsonReader) value() (v Value) {
-	token := r.token()
-	v.At = r.at
-	switch token[0] {
+	token, _ := r.tokens.ReadToken()
+	v.At = int(r.tokens.InputOffset())
+	switch token.Kind() {
 	case '{':
 		v.Shape = Group
 		first := len(r.open)
@@ -80,67 +82,25 @@ func (r *jsonReader) value() (v Value) {
 		}
 		r.each = each
 	case '"':
-		v.Shape, v.Text = String, unquote(token)
+		v.Shape, v.Text = String, token.String()
 	case 't', 'f':
-		v.Shape, v.Text = Bool, string(token)
+		v.Shape, v.Text = Bool, token.String()
 	case 'n':
 		v.Shape = Null
 	default:
-		v.Shape, v.Text = Whole, string(token)
-		if bytes.ContainsAny(token, ".eE") {
+		v.Shape, v.Text = Whole, token.String()
+		if strings.ContainsAny(v.Text, ".eE") {
 			v.Shape = Fraction
 		}
 	}
 	return v
 }
 
-// token reads an opening bracket or a whole scalar.
-func (r *jsonReader) token() []byte {
-	first, start := r.peek(), r.at
-	r.at++
-	switch first {
-	case '{', '[':
-	case '"':
-		for ; r.text[r.at] != '"'; r.at++ {
-			if r.text[r.at] == '\\' {
-				r.at++
-			}
-		}
-		r.at++
-	default:
-		for r.at < len(r.text) && !isSeparator(r.text[r.at]) && !isClosing(r.text[r.at]) {
-			r.at++
-		}
-	}
-	return r.text[start:r.at]
-}
-
 // closes reads a closing bracket, if that comes next.
 func (r *jsonReader) closes() bool {
-	if !isClosing(r.peek()) {
+	if next := r.tokens.PeekKind(); next != '}' && next != ']' {
 		return false
 	}
-	r.at++
+	_, _ = r.tokens.ReadToken()
 	return true
-}
-
-// peek moves to the next token, and returns its first byte.
-func (r *jsonReader) peek() byte {
-	for isSeparator(r.text[r.at]) {
-		r.at++
-	}
-	return r.text[r.at]
-}
-
-func isSeparator(c byte) bool { return c <= ' ' || c == ',' || c == ':' }
-
-func isClosing(c byte) bool { return c == '}' || c == ']' }
-
-func unquote(token []byte) string {
-	if !bytes.ContainsRune(token, '\\') {
-		return string(token[1 : len(token)-1])
-	}
-	var text string
-	_ = json.Unmarshal(token, &text) // the token is valid
-	return text
 }
