@@ -87,7 +87,8 @@ func lookup(environ []string, name string) string {
 func (c *Config) CheckStart() error {
 	if c.loneSecret {
 		return errors.New("the cluster has a secret, but this node would run alone, and admit the whole limit by " +
-			"itself: set cluster.join or cluster.servers, or write `bind: " + nodeconfig.DefaultBind + "` under cluster")
+			"itself: set cluster.join or cluster.servers, or write `bind: " + nodeconfig.DefaultBind +
+			"` under cluster. To run alone, remove the secret")
 	}
 	if c.DefaultState && c.Node.StateDir == "" {
 		return errors.New("state_dir has no default, because this user has no home directory: " + StateRemedy)
