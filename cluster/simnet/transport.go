@@ -277,7 +277,8 @@ func (t *Transport) connect(to string, ap netip.AddrPort) (*conn, error) {
 	return client, nil
 }
 
-// sleep ends early when the host shuts down.
+// sleep ends early when the host shuts down. Without a delay it sets no timer, because select would choose at random
+// between an expired timer and the shutdown.
 func (t *Transport) sleep(d time.Duration) error {
 	if d <= 0 {
 		select {
