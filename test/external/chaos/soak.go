@@ -68,9 +68,10 @@ func (r *run) soak(ctx context.Context) error {
 		if err := r.deploy(ctx, number); err != nil {
 			return err
 		}
-		pause(ctx, r.started+r.o.Soak*time.Duration(number)/deployments-r.load.now())
+		samples := r.sampleUntil(ctx, r.started+r.o.Soak*time.Duration(number)/deployments)
 		for _, n := range r.survivors() {
-			if err := r.c.await(ctx, recoverTime, func() error { return r.measure(ctx, n, number) }); err != nil {
+			measure := func() error { return r.measure(ctx, n, number, samples[n.index]) }
+			if err := r.c.await(ctx, recoverTime, measure); err != nil {
 				return fmt.Errorf("measuring %s: %w", n.name, err)
 			}
 		}
@@ -105,12 +106,30 @@ func (r *run) deploy(ctx context.Context, number int) error {
 	return ctx.Err()
 }
 
+// sampleUntil reads the metrics of each survivor once a second, until the end or for as long as ctx lasts.
+func (r *run) sampleUntil(ctx context.Context, end time.Duration) [][]reading {
+	samples := make([][]reading, len(r.survivors()))
+	for ctx.Err() == nil && r.load.now() < end {
+		for _, n := range r.survivors() {
+			if values, err := r.watch.read(ctx, n); err == nil { // a stalled node misses a sample
+				samples[n.index] = append(samples[n.index], values)
+			}
+		}
+		pause(ctx, min(time.Second, end-r.load.now()))
+	}
+	return samples
+}
+
 // measure adds a reading of a node, and saves its heap profile beside its log.
-func (r *run) measure(ctx context.Context, n *node, deployment int) error {
+//
+// The resident memory is the median of the samples since the last deployment. It rises and falls by a fifth while the
+// garbage collector returns pages and takes them again, so a single sample could both feign a leak and hide one.
+func (r *run) measure(ctx context.Context, n *node, deployment int, samples []reading) error {
 	values, err := r.watch.read(ctx, n)
 	if err != nil {
 		return err
 	}
+	values[mResident] = median(append(samples, values), mResident)
 	var profile []byte
 	for range 2 { // the contents of a sync.Pool survive one collection
 		if profile, err = r.heapProfile(ctx, n); err != nil {
