@@ -4,7 +4,7 @@
 #
 # It needs the servers of kustomization.yaml, or of a Helm release named jatah. The pods dial their Service, learn the
 # limits from them, and share their Secret, so that a rotation reaches all nodes.
-# It also needs Kubernetes 1.30, and the Secret jatah-tokens for its admin port, which that page creates.
+# It also needs Kubernetes 1.30, and the Secret jatah-tokens for its admin port, as the chart does.
 apiVersion: v1
 kind: Service
 metadata:

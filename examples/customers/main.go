@@ -1,5 +1,11 @@
 // Command customers is a service whose database has each customer's rates and usage. All its replicas enforce those
-// rates together, and restore the usage when they start. docs/how-to/customer-quotas.md explains and runs it.
+// rates together, and restore the usage when they start. docs/how-to/customer-quotas.md explains it. This gives the
+// customer acme three calls a month:
+//
+//	mkdir -p db/customers
+//	echo '{"id": "acme", "per_minute": 60, "per_month": 3}' >db/customers/key-of-acme
+//	go run ./examples/customers
+//	curl -H 'X-API-Key: key-of-acme' http://127.0.0.1:9000/
 package main
 
 import (

@@ -1,6 +1,13 @@
 // Command gateway holds each customer to a budget, in front of a chat API with streamed answers.
 //
-// docs/how-to/budgets.md explains it and lists the settings. gateway.py is its counterpart on FastAPI.
+// docs/how-to/budgets.md explains it. gateway.py is its counterpart on FastAPI. Both read these variables:
+//
+//   - UPSTREAM_URL and UPSTREAM_TOKEN are the chat API and its bearer token.
+//   - JATAH_URLS lists the nodes (http://127.0.0.1:8080), and JATAH_TOKEN is a token with the role take.
+//   - CUSTOMERS is the file that maps API keys to customers (customers.json).
+//   - ANSWER_SECONDS is the timeout for a whole response (180).
+//   - DRAIN_SECONDS is how long the responses may go on after SIGTERM (5). The rest end, and cost what they have used.
+//   - PORT is the gateway's port (8090).
 package main
 
 import (
