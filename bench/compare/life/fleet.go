@@ -67,7 +67,7 @@ func Fleet() report.Suite {
 		_, err := runTest(ctx, o, emit, "-run=^TestFleet$", "-cpu=1")
 		return err
 	}
-	return report.Suite{Name: "fleet", Doc: fleetDoc, Summary: summary, Run: run}
+	return report.Suite{Name: "fleet", Doc: fleetDoc, Summary: summary, VirtualTime: true, Run: run}
 }
 
 func describeJoins(set report.Set) string {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/bits"
 	"math/rand/v2"
+	"runtime"
 	"strconv"
 	"testing"
 	"time"
@@ -46,8 +47,11 @@ func (p Peer) knownKeys(b *testing.B, q Quota, keys int) {
 }
 
 // newKeys fills a whole limiter in each iteration, because the cost of a new key depends on how many there are.
+// It reports the figures of one key, so that an operation is one take, as in the other benchmarks.
 func (p Peer) newKeys(b *testing.B, q Quota, keys int) {
+	var before, after runtime.MemStats
 	b.ReportAllocs()
+	runtime.ReadMemStats(&before)
 	for b.Loop() {
 		take, stop := p.Open(b, q, keys)
 		takeEach(b, take, keys)
@@ -55,7 +59,11 @@ func (p Peer) newKeys(b *testing.B, q Quota, keys int) {
 		stop()
 		b.StartTimer()
 	}
-	b.ReportMetric(float64(b.Elapsed())/float64(b.N*keys), "ns/key")
+	runtime.ReadMemStats(&after)
+	takes := float64(b.N * keys)
+	b.ReportMetric(float64(b.Elapsed())/takes, "ns/op")
+	b.ReportMetric(float64(after.TotalAlloc-before.TotalAlloc)/takes, "B/op")
+	b.ReportMetric(float64(after.Mallocs-before.Mallocs)/takes, "allocs/op")
 }
 
 func takeEach(b *testing.B, take Take, keys int) {

@@ -22,11 +22,14 @@ type Meta struct {
 // Describe returns the Meta of a run that has just ended. root is the directory of the repository.
 func (s Suite) Describe(ctx context.Context, root string, rounds int) Meta {
 	m := Meta{Commit: commit(ctx, root), Facts: []string{
-		fmt.Sprintf("date: %s; `-rounds %d`", time.Now().UTC().Format(time.DateOnly), rounds),
+		"date: " + time.Now().UTC().Format(time.DateOnly),
 		fmt.Sprintf("machine: %s, %d processors", find("/proc/cpuinfo", `model name\s*: (.*)`), runtime.GOMAXPROCS(0)),
 		fmt.Sprintf("system: %s %s/%s", runtime.Version(), runtime.GOOS, runtime.GOARCH),
-		"load average at the end: " + find("/proc/loadavg", `(\S+ \S+ \S+)`),
 	}}
+	if !s.VirtualTime {
+		m.Facts = append(m.Facts, fmt.Sprintf("rounds: %d", rounds),
+			"load average at the end: "+find("/proc/loadavg", `(\S+ \S+ \S+)`))
+	}
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, d := range info.Deps {
 			if slices.Contains(s.Modules, d.Path) {

@@ -68,6 +68,19 @@ A cell has the median and the range of the rounds.
 	}
 }
 
+func TestAPageOfOneRoundClaimsNoRange(t *testing.T) {
+	page := Suite{Name: "demo"}.Page(Meta{}, Set{{"hot", "ours", "ns", 30, ""}, {"cold", "ours", "ns", 20, ""}})
+	expect.Equal(t, "the page speaks of a range", strings.Contains(page, "range"), false)
+}
+
+func TestOnlyATimedSuiteHasRoundsAndALoad(t *testing.T) {
+	for _, virtual := range []bool{false, true} {
+		facts := strings.Join(Suite{VirtualTime: virtual}.Describe(t.Context(), ".", 3).Facts, "\n")
+		expect.Equal(t, "rounds in "+facts, strings.Contains(facts, "rounds: 3"), !virtual)
+		expect.Equal(t, "load in "+facts, strings.Contains(facts, "load average"), !virtual)
+	}
+}
+
 func TestWrapFillsOnlyProse(t *testing.T) {
 	full := strings.Repeat("µ", width-2)
 	for text, want := range map[string]string{

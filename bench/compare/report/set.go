@@ -35,6 +35,11 @@ func (s Set) Median(name, unit, peer string) (float64, bool) {
 	return (v[(len(v)-1)/2] + v[len(v)/2]) / 2, true
 }
 
+// hasRounds reports whether any figure was measured more than once.
+func (s Set) hasRounds() bool {
+	return slices.ContainsFunc(s, func(one Sample) bool { return len(s.values(one.Case, one.Unit, one.Peer)) > 1 })
+}
+
 // distinct returns the values of a field, in the order in which they first appear.
 func (s Set) distinct(field func(Sample) string) (all []string) {
 	for _, one := range s {

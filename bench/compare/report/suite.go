@@ -19,6 +19,8 @@ type Suite struct {
 	Modules []string
 	// NeedsTraces means that the results are only printed unless Options.Traces is set.
 	NeedsTraces bool
+	// VirtualTime means that the machine does not change the figures, so the suite runs once and ignores Options.Rounds.
+	VirtualTime bool
 	// Run measures and emits, from one goroutine at a time. It ends early, with the context's error, when ctx does.
 	Run func(ctx context.Context, o Options, emit func(Sample)) error
 	// Check reports allocations and ratios that no noise explains. It may be nil.

@@ -15,9 +15,12 @@ const endOfQuote = "<!-- end of numbers -->"
 
 // Page returns the results as Markdown.
 func (s Suite) Page(m Meta, set Set) string {
-	page := fmt.Sprintf("# Results of `%s` at commit %s\n\n- %s\n\n%s\n## All results\n\n%s\n\n"+
-		"A cell has the median and the range of the rounds.\n%s",
-		s.Name, m.Commit, strings.Join(m.Facts, "\n- "), s.Summary.markdown(set), s.Doc, set.details())
+	page := fmt.Sprintf("# Results of `%s` at commit %s\n\n- %s\n\n%s\n## All results\n\n%s\n",
+		s.Name, m.Commit, strings.Join(m.Facts, "\n- "), s.Summary.markdown(set), s.Doc)
+	if set.hasRounds() {
+		page += "\nA cell has the median and the range of the rounds.\n"
+	}
+	page += set.details()
 	noted := slices.DeleteFunc(slices.Clone(set), func(one Sample) bool { return one.Note == "" })
 	if notes := noted.distinct(func(one Sample) string { return one.Peer + ": " + one.Note }); notes != nil {
 		page += "\n- " + strings.Join(notes, "\n- ") + "\n"
