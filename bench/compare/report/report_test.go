@@ -15,10 +15,9 @@ func TestPublish(t *testing.T) {
 	const begin, other = "<!-- numbers of demo -->\n", "\n<!-- numbers of other -->\nkept\n" + endOfQuote
 	root := t.TempDir()
 	err := os.CopyFS(root, fstest.MapFS{
-		"README.id.md":            {},
-		"README.md":               {Data: []byte(other)},
-		"docs/why/performance.md": {Data: []byte(begin + "old\n" + endOfQuote + other)},
-		"bench/results/demo.md":   {Data: []byte("old")},
+		"README.id.md":          {Data: []byte(other)},
+		"README.md":             {Data: []byte(begin + "old\n" + endOfQuote + other)},
+		"bench/results/demo.md": {Data: []byte("old")},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -35,7 +34,7 @@ func TestPublish(t *testing.T) {
 		t.Fatal(err)
 	}
 	const summary = "One key.\n\n|  | time |\n|---|--:|\n| ours | 21 |\n"
-	const source = "\n[Measured at abc](../../bench/results/demo.md).\n"
+	const source = "\n[Measured at abc](bench/results/demo.md).\n"
 	const details = `
 ## All results
 
@@ -55,10 +54,10 @@ A cell has the median and the range of the rounds.
 - ours: alone
 `
 	for name, want := range map[string]string{
-		"README.md":               other,
-		"docs/why/performance.md": begin + summary + source + endOfQuote + other,
-		"bench/results/demo.svg":  "<svg/>",
-		"bench/results/demo.md":   "# Results of `demo` at commit abc\n\n- a fact\n\n" + summary + details,
+		"README.id.md":           other,
+		"README.md":              begin + summary + source + endOfQuote + other,
+		"bench/results/demo.svg": "<svg/>",
+		"bench/results/demo.md":  "# Results of `demo` at commit abc\n\n- a fact\n\n" + summary + details,
 	} {
 		got, err := os.ReadFile(filepath.Join(root, name))
 		if err != nil {

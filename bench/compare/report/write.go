@@ -9,7 +9,7 @@ import (
 )
 
 // quotingPages may quote the summary of a suite, between "<!-- numbers of NAME -->" and endOfQuote.
-var quotingPages = []string{"README.md", "README.id.md", "docs/why/performance.md"}
+var quotingPages = []string{"README.md", "README.id.md"}
 
 const endOfQuote = "<!-- end of numbers -->"
 
@@ -43,8 +43,7 @@ func (s Suite) Publish(root string, m Meta, set Set) error {
 		begin := "<!-- numbers of " + s.Name + " -->\n"
 		before, rest, _ := strings.Cut(string(text), begin)
 		if _, after, ok := strings.Cut(rest, endOfQuote); ok {
-			up := strings.Repeat("../", strings.Count(name, "/"))
-			source := fmt.Sprintf("\n[Measured at %s](%s%s.md).\n", m.Commit, up, stem)
+			source := fmt.Sprintf("\n[Measured at %s](%s.md).\n", m.Commit, stem)
 			files[name] = before + begin + wrap(s.Summary.markdown(set)) + source + endOfQuote + after
 		}
 	}

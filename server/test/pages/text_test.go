@@ -125,7 +125,7 @@ var (
 )
 
 func TestQuotedNumbersWereMeasured(t *testing.T) {
-	for _, file := range []string{"README.md", "README.id.md", "docs/why/performance.md"} {
+	for _, file := range []string{"README.md", "README.id.md"} {
 		quoted := numbers.FindString(read(t, file))
 		pages := resultsLink.FindAllString(quoted, -1)
 		if pages == nil {
