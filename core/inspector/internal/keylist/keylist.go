@@ -9,6 +9,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -20,7 +21,6 @@ import (
 	"github.com/jatah-io/jatah/core/parts"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/keyscan"
 	"github.com/jatah-io/jatah/internal/spec"
 )
@@ -71,7 +71,7 @@ func (sc *Scanner) Keys(ctx context.Context, q inspect.KeysQuery) (inspect.KeyPa
 	if err != nil {
 		return inspect.KeyPage{}, err
 	}
-	var page inspect.KeyPage
+	page := inspect.KeyPage{Keys: slices.Grow([]inspect.KeyUsage(nil), len(s.Keys))}
 	if def.Mode == spec.Split {
 		page.Missing = s.Missing
 	}
@@ -87,12 +87,10 @@ func (sc *Scanner) Keys(ctx context.Context, q inspect.KeysQuery) (inspect.KeyPa
 		}
 		page.Keys = append(page.Keys, inspect.KeyUsage{Key: k.Name.Key, Plan: k.Plan, Used: k.Used,
 			Remaining: max(0, left), Burst: k.Burst, ResetAfter: k.ResetAfter, ResetAt: bucket.Longest(k.Rates).ResetTime(),
-			Rates: convert.All(hybrid.RateUsages(k.Rates), publicUsage)})
+			Rates: hybrid.RateUsages[inspect.RateUsage](k.Rates)})
 	}
 	return page, nil
 }
-
-func publicUsage(u hybrid.RateUsage) inspect.RateUsage { return inspect.RateUsage(u) }
 
 // specOf returns the definition of a named or an inline limit. The caller must not change it.
 func (sc *Scanner) specOf(limit string) (def *spec.Spec, known bool) {
