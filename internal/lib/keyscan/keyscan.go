@@ -18,7 +18,10 @@ type Name struct{ Limit, Key string }
 
 // Compare orders names by limit, and then by the bytes of the key. No hash is involved, so all processes agree.
 func (a Name) Compare(b Name) int {
-	return cmp.Or(strings.Compare(a.Limit, b.Limit), strings.Compare(a.Key, b.Key))
+	if a.Limit == b.Limit {
+		return strings.Compare(a.Key, b.Key)
+	}
+	return strings.Compare(a.Limit, b.Limit)
 }
 
 // Query selects the keys for a scan.

@@ -129,14 +129,17 @@ func (r *Reader) value(v reflect.Value) {
 	}
 }
 
-// list grows a slice one item at a time, because the declared length is untrusted.
+// list at most doubles a slice as its items arrive, because the declared length is untrusted.
 func (r *Reader) list(v reflect.Value) {
-	for i := range r.Array() {
+	n := r.Array()
+	for i := range n {
 		if !r.More() {
 			r.malformed(io.ErrUnexpectedEOF)
 			return
 		}
-		v.Grow(1)
+		if i == v.Cap() {
+			v.Grow(min(n-i, i+1))
+		}
 		v.SetLen(i + 1)
 		r.value(v.Index(i))
 	}

@@ -164,7 +164,12 @@ func (a *api) withHeader(name, value string) api {
 
 // decode parses a response body.
 func (a *api) decode(answer []byte, into any) error {
-	if err := json.Unmarshal(answer, into); err != nil {
+	return a.unexpected(json.Unmarshal(answer, into))
+}
+
+// unexpected names the node in an error from parsing its response. err may be nil.
+func (a *api) unexpected(err error) error {
+	if err != nil {
 		return fmt.Errorf("unexpected response from %s: %w", a.base, err)
 	}
 	return nil

@@ -3,6 +3,8 @@ package cli
 import (
 	"bufio"
 	"context"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"fmt"
 	"io"
 	"net/http"
@@ -87,10 +89,10 @@ func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format
 	w := bufio.NewWriter(to)
 	fmt.Fprint(w, format.head)
 	var missing []string
+	var page bodies.KeyPage
 	cursor, separator := "", ""
 	for {
-		page, err := f.page(ctx, limit, cursor)
-		if err != nil {
+		if err := f.fetchPage(ctx, limit, cursor, &page); err != nil {
 			return err
 		}
 		for i := range page.Keys {
@@ -121,23 +123,28 @@ func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format
 	return nil
 }
 
-// page fetches one page. It retries while an owner is unresponsive.
-func (f *keysFlags) page(ctx context.Context, limit, cursor string) (bodies.KeyPage, error) {
+// fetchPage replaces page by the one at a cursor, and reuses its memory. It retries while an owner is unresponsive.
+func (f *keysFlags) fetchPage(ctx context.Context, limit, cursor string, page *bodies.KeyPage) error {
 	query := url.Values{"limit": {limit}, "contains": {f.contains}, "cursor": {cursor},
 		"count": {strconv.Itoa(inspect.MaxKeys)}}
 	if f.above != "" {
 		query.Set("above", strings.TrimSuffix(f.above, "%"))
 	}
 	for try := 1; ; try++ {
-		page, r, err := ask[bodies.KeyPage](ctx, &f.node, http.MethodGet, "/v1/keys?"+query.Encode(), nil, http.StatusOK)
-		if r.Status != http.StatusServiceUnavailable || try == pageTries {
+		r, err := f.node.call(ctx, http.MethodGet, "/v1/keys?"+query.Encode(), nil, http.StatusOK)
+		if err == nil {
+			*page = bodies.KeyPage{Keys: page.Keys[:0]}
+			err = json.Unmarshal(r.Body, page, jsontext.AllowDuplicateNames(true)) // unlike v1, it reads the body only once
 			page.RestoreKeys()
-			return page, err
+			return f.node.unexpected(err)
+		}
+		if r.Status != http.StatusServiceUnavailable || try == pageTries {
+			return err
 		}
 		select {
 		case <-time.After(pageRetryDelay):
 		case <-ctx.Done():
-			return page, err
+			return err
 		}
 	}
 }

@@ -128,7 +128,7 @@ func (s *ClusterScan) endAt(name keyscan.Name) {
 // merge sorts the keys, and adds up their shares. A key that has moved may come from two owners.
 func (s *ClusterScan) merge() {
 	slices.SortFunc(s.Keys, func(a, b keyscan.Key) int { return a.Name.Compare(b.Name) })
-	var merged []keyscan.Key
+	merged := s.Keys[:0]
 	for _, k := range s.Keys {
 		if s.Last.Key != "" && k.Name.Compare(s.Last) > 0 {
 			break
