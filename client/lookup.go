@@ -5,6 +5,8 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/lib/chans"
 )
 
 const (
@@ -53,12 +55,10 @@ func (d *dialer) startLookup(host string) *hostLookup {
 	defer d.mu.Unlock()
 	var known []string
 	if last := d.hosts[host]; last != nil {
-		select {
-		case <-last.done:
-			known = last.ips
-		default:
+		if !chans.Closed(last.done) {
 			return last
 		}
+		known = last.ips
 	}
 	if d.hosts == nil || len(d.hosts) >= maxHosts {
 		d.hosts = map[string]*hostLookup{}

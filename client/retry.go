@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 )
 
@@ -61,15 +62,10 @@ func (r *Retry) pause(ctx context.Context, after time.Duration, n int, cause err
 
 // sleep waits for d, or returns the error of a context that ends before.
 func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
+	if d <= 0 || !chans.Sleep(ctx.Done(), d) {
 		return ctx.Err()
 	}
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return nil
 }
 
 // deadlineError returns an ErrDeadline that says how much time is missing.

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/lib/chans"
 )
 
 // Wait is like Take, but blocks until the request passes. The waiters of one Client with the same key, plan and quota
@@ -140,14 +142,7 @@ func (qs *waitQueues) dropIfUnused(q *waitQueue) {
 }
 
 // over reports whether the booking has failed, or its Delay has passed.
-func (b *booking) over() bool {
-	select {
-	case <-b.answered:
-		return !time.Now().Before(b.due)
-	default:
-		return false
-	}
-}
+func (b *booking) over() bool { return chans.Closed(b.answered) && !time.Now().Before(b.due) }
 
 // pass gets a decision for the first waiter, and sleeps for its Delay.
 func (w *waiter) pass(ctx context.Context, r Request) Decision {

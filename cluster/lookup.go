@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/lib/chans"
 )
 
 const (
@@ -143,7 +145,7 @@ func (g *gossip) runLookup(l *lookup) {
 		g.setAddrs(l, addrs, usable)
 	}
 	g.refreshView()
-	wake(g.progress)
+	chans.Signal(g.progress)
 }
 
 // setAddrs records the addresses of a successful lookup. Called with mu held.

@@ -4,6 +4,7 @@ import (
 	"unique"
 
 	"github.com/jatah-io/jatah/cluster/internal/stream"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 )
 
 // The two ends of a stream tell each other about their limits. Each end makes an offer, which is the same on all of its
@@ -85,6 +86,6 @@ func (g *gossip) noteOffer(p *peer, conn *connection, b []byte) {
 	defer g.mu.Unlock()
 	if p.conn == conn {
 		p.offer = offer
-		wake(g.updates)
+		chans.Signal(g.updates)
 	}
 }

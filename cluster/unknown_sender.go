@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/lib/chans"
 )
 
 // A process that sends to this node considers it a member. If this node does not know the sender, or considers it dead,
@@ -19,10 +21,7 @@ func (g *gossip) noteUnknownSender(proc uint64) {
 	if !g.ready.Load() || proc == process(g.inc) {
 		return
 	}
-	select {
-	case g.unknownSenders <- proc:
-	default: // A request is already waiting.
-	}
+	chans.TrySend(g.unknownSenders, proc) // fails if a request is already waiting
 }
 
 // unknownSenderLoop runs the push/pulls that noteUnknownSender schedules.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/clock"
 	"github.com/jatah-io/jatah/internal/lib/logging"
 )
@@ -36,10 +37,8 @@ func (n *Node) writeKeyLogs() {
 	for {
 		now := engine.Now()
 		end := clock.At(now.Time().Truncate(time.Minute).Add(time.Minute))
-		select {
-		case <-n.keyLogs.stop:
+		if !chans.Sleep(n.keyLogs.stop, end.Sub(now)) {
 			return
-		case <-time.After(end.Sub(now)):
 		}
 		engine.FlushLogs(max(end, clock.At(engine.Now().Time().Truncate(time.Minute)))) // the clock may have jumped
 	}

@@ -3,6 +3,7 @@ package core
 import (
 	"time"
 
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 )
 
@@ -27,10 +28,7 @@ func (n *Node) logStart() {
 func (n *Node) logWait() {
 	began := time.Now()
 	for pause := 3 * time.Second; ; pause = min(2*pause, time.Minute) {
-		select {
-		case <-time.After(pause):
-		case <-n.done:
-		}
+		chans.Sleep(n.done, pause)
 		err := n.Ready()
 		if err == nil || n.Err() != nil || n.parts.Leaving.Load() {
 			return

@@ -7,6 +7,8 @@ import (
 	"runtime"
 	"runtime/pprof"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/lib/chans"
 )
 
 // This file serves the paths of net/http/pprof without that package. Importing it would add its handlers to
@@ -53,10 +55,7 @@ func serveCPUProfile(w http.ResponseWriter, r *http.Request) *problem {
 	if err := pprof.StartCPUProfile(&profile); err != nil {
 		return profileRunning() // another part of the program has started one
 	}
-	select {
-	case <-time.After(time.Duration(seconds) * time.Second):
-	case <-r.Context().Done():
-	}
+	chans.Sleep(r.Context().Done(), time.Duration(seconds)*time.Second)
 	pprof.StopCPUProfile()
 	if r.Context().Err() != nil {
 		return unavailable("The request was canceled or timed out before the profile was complete.")

@@ -7,6 +7,8 @@ import (
 	"os"
 	"syscall"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/lib/chans"
 )
 
 const (
@@ -59,10 +61,7 @@ func (p *pipe) wait(deadline time.Time) {
 		<-changed
 		return
 	}
-	select {
-	case <-changed:
-	case <-time.After(time.Until(deadline)):
-	}
+	chans.Await(changed, time.Until(deadline))
 }
 
 // put sends a segment. Its delay may be shorter than an earlier segment's, but advance keeps the order.

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/jatah-io/jatah/internal/lib/chans"
 )
 
 const (
@@ -152,12 +154,7 @@ func (t *Transport) receive(sender *Transport, from string, buf []byte) bool {
 		t.held = append(t.held, p)
 		return true
 	}
-	select {
-	case t.packets <- p:
-		return true
-	default:
-		return false
-	}
+	return chans.TrySend(t.packets, p)
 }
 
 func (t *Transport) resume() {
@@ -280,20 +277,10 @@ func (t *Transport) connect(to string, ap netip.AddrPort) (*conn, error) {
 // sleep ends early when the host shuts down. Without a delay it sets no timer, because select would choose at random
 // between an expired timer and the shutdown.
 func (t *Transport) sleep(d time.Duration) error {
-	if d <= 0 {
-		select {
-		case <-t.done:
-			return ErrClosed
-		default:
-			return nil
-		}
-	}
-	select {
-	case <-time.After(d):
-		return nil
-	case <-t.done:
+	if d <= 0 && chans.Closed(t.done) || d > 0 && !chans.Sleep(t.done, d) {
 		return ErrClosed
 	}
+	return nil
 }
 
 // Shutdown takes the host off the network. Open streams are reset, but the bytes of closed streams still arrive. It is

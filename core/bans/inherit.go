@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/core/fanout"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/wire"
 )
 
@@ -37,9 +38,7 @@ func (s *Store) inherit(scope *Scope) {
 		if s.tryInherit(inheritRequest{Rule: scope.Rule, Limit: scope.Limit}) {
 			return
 		}
-		select {
-		case <-time.After(sendInterval):
-		case <-s.ctx.Done():
+		if !chans.Sleep(s.ctx.Done(), sendInterval) {
 			return
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/core/fanout"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/wire"
 )
 
@@ -83,9 +84,7 @@ func (s *Store) drain(q *queue) {
 		if len(next) > 0 {
 			q.send(batch{next})
 		}
-		select {
-		case <-time.After(sendInterval):
-		case <-s.ctx.Done():
+		if !chans.Sleep(s.ctx.Done(), sendInterval) {
 			return
 		}
 	}

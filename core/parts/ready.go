@@ -6,6 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 )
 
 // outageAfter is how long a node must be without a lease before it assumes an outage, and stops waiting for its keys or
@@ -16,7 +17,7 @@ const outageAfter = 3 * time.Second
 const leasePoll = 100 * time.Millisecond
 
 // Joined reports whether the node has joined its cluster and got its keys. It stays true.
-func (p *Parts) Joined() bool { return isClosed(p.Engine.Ready()) }
+func (p *Parts) Joined() bool { return chans.Closed(p.Engine.Ready()) }
 
 // CutOff reports whether the node has been without a lease for longer than an election takes.
 func (p *Parts) CutOff() bool { return p.Cluster != nil && !p.Engine.HadLease(outageAfter) }
@@ -36,7 +37,7 @@ func (p *Parts) Restored() <-chan struct{} {
 // again what the keys that are still loading have spent.
 func (p *Parts) AwaitJoin(done <-chan struct{}, timeout <-chan time.Time) (joined bool) {
 	for _, signal := range []<-chan struct{}{p.Engine.Ready(), p.Restored()} {
-		for !isClosed(signal) {
+		for !chans.Closed(signal) {
 			select {
 			case <-signal:
 			case <-done:
@@ -58,7 +59,7 @@ func (p *Parts) AwaitReady(done <-chan struct{}, joinTimeout <-chan time.Time) {
 	if p.AwaitJoin(done, joinTimeout) && p.isStatefulMember() {
 		p.awaitBackups(done)
 	}
-	if !isClosed(done) {
+	if !chans.Closed(done) {
 		close(p.WaitEnded)
 	}
 }
@@ -66,7 +67,7 @@ func (p *Parts) AwaitReady(done <-chan struct{}, joinTimeout <-chan time.Time) {
 // Ready returns nil if the node runs, and no longer waits for its cluster or for backups. Otherwise the error wraps
 // nodeerr.ErrNotReady, and says why not.
 func (p *Parts) Ready() error {
-	if err := p.whyStopped(); err != nil || isClosed(p.WaitEnded) {
+	if err := p.whyStopped(); err != nil || chans.Closed(p.WaitEnded) {
 		return err
 	}
 	if err := p.CanDecide(); err != nil || !p.isStatefulMember() {
@@ -83,7 +84,7 @@ func (p *Parts) CanDecide() error {
 		return err
 	case !p.Joined():
 		return p.whyNotJoined()
-	case !isClosed(p.Restored()):
+	case !chans.Closed(p.Restored()):
 		return nodeerr.Explain(nodeerr.ErrNotReady, "reading the state files of former nodes")
 	}
 	return nil
@@ -142,13 +143,4 @@ func (p *Parts) whyNotJoined() error {
 				"(cluster.join). Without an answer this node starts its own cluster after Config.Grace")
 	}
 	return nodeerr.Explain(nodeerr.ErrNotReady, "waiting to be added to the membership view")
-}
-
-func isClosed(signal <-chan struct{}) bool {
-	select {
-	case <-signal:
-		return true
-	default:
-		return false
-	}
 }

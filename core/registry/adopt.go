@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/core/internal/sources"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/replicated"
 	"github.com/jatah-io/jatah/internal/spec"
 )
@@ -158,7 +159,7 @@ func (r *Registry) writeBehind(w replicated.Write) error {
 	if err != nil {
 		return err
 	}
-	defer signal(r.changes)
+	defer chans.Signal(r.changes)
 	return r.register.Restore(change.Encode())
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/core/internal/sources"
 	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -56,7 +57,7 @@ func (r *Registry) Undefine(name string) error {
 		}
 		r.sources.Put(sources.Default, name, nil)
 		r.apply(name)
-		signal(r.ownChanged)
+		chans.Signal(r.ownChanged)
 		return nil
 	})
 }
@@ -134,7 +135,7 @@ func (r *Registry) putDefault(l spec.Spec, checkChange func(old, next *spec.Spec
 	if r.covered(sources.Default, l.Name) {
 		r.logSource(l.Name)
 	}
-	signal(r.ownChanged)
+	chans.Signal(r.ownChanged)
 	return nil
 }
 

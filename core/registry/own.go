@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/core/internal/sources"
 	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -51,7 +52,7 @@ func (r *Registry) SetLimits(limits ...spec.Spec) error {
 			r.logSource(l.Name)
 		}
 	}
-	signal(r.ownChanged)
+	chans.Signal(r.ownChanged)
 	if r.parts.Cluster != nil && !r.parts.IsInstance { // a node that is still joining makes its first offer later
 		r.Offer(limits)
 	}

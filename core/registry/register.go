@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/core/internal/published"
 	"github.com/jatah-io/jatah/core/internal/sources"
 	"github.com/jatah-io/jatah/core/nodeerr"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/lib/logging"
 	"github.com/jatah-io/jatah/internal/lib/replicated"
@@ -37,7 +38,7 @@ func (r *Registry) registerChanged(names []string) {
 		r.syncRegister(names...)
 	}
 	r.mu.Unlock()
-	signal(r.changes)
+	chans.Signal(r.changes)
 }
 
 // Reload puts the whole register into use. Call it after a state file has changed the register.
@@ -194,10 +195,8 @@ func (r *Registry) announce(ctx context.Context, limit string, names []string) {
 func (r *Registry) expireEntries() {
 	for {
 		next := time.Now().Truncate(replicated.ExpireInterval).Add(replicated.ExpireInterval)
-		select {
-		case <-r.done:
+		if !chans.Sleep(r.done, time.Until(next)) {
 			return
-		case <-time.After(time.Until(next)):
 		}
 		r.Exclusively(func() { r.syncRegister(slices.Concat(r.register.Expire(), r.parts.Overrides.Ended(next))...) })
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/cluster/internal/datagram"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/connections"
 )
 
@@ -108,13 +109,11 @@ func (t *sockets) readPackets() {
 		n, from, err := t.udp.ReadFromUDPAddrPort(buf[:])
 		now := time.Now()
 		if err != nil {
-			select {
-			case <-t.closed:
+			if !chans.Sleep(t.closed, readRetry) {
 				return
-			case <-time.After(readRetry):
-				t.logger.Printf("[ERR] memberlist: reading UDP: %v", err)
-				continue
 			}
+			t.logger.Printf("[ERR] memberlist: reading UDP: %v", err)
+			continue
 		}
 		switch {
 		case n == 0:
@@ -128,9 +127,7 @@ func (t *sockets) readPackets() {
 			t.in.drop()
 		default:
 			b := bytes.Clone(buf[:n]) // memberlist keeps it in a queue
-			select {
-			case t.packets <- &memberlist.Packet{Buf: b, From: net.UDPAddrFromAddrPort(from), Timestamp: now}:
-			default:
+			if !chans.TrySend(t.packets, &memberlist.Packet{Buf: b, From: net.UDPAddrFromAddrPort(from), Timestamp: now}) {
 				t.in.drop()
 			}
 		}
@@ -152,12 +149,10 @@ func (t *sockets) acceptStreams() {
 			}
 			continue
 		}
-		select {
-		case <-t.closed:
+		if !chans.Sleep(t.closed, acceptRetry) {
 			return
-		case <-time.After(acceptRetry):
-			t.logger.Printf("[ERR] memberlist: accepting TCP: %v", err)
 		}
+		t.logger.Printf("[ERR] memberlist: accepting TCP: %v", err)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/connections"
 	"github.com/jatah-io/jatah/internal/lib/web"
 )
@@ -142,10 +143,8 @@ func (s *stopper) retireWaiting(ctx context.Context) {
 		if !waiting && s.streams.Load() == 0 {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if !chans.Sleep(ctx.Done(), sweepInterval) {
 			return
-		case <-time.After(sweepInterval):
 		}
 	}
 }

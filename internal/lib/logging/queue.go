@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/lib/chans"
 )
 
 const (
@@ -54,9 +56,7 @@ func (h final) Handle(ctx context.Context, r slog.Record) error {
 	default:
 		r = r.Clone()
 		if done := h.queue.add(func() { h.write(ctx, r) }); !h.queue.blocked.Load() {
-			select {
-			case <-done:
-			case <-time.After(patience):
+			if !chans.Await(done, patience) {
 				h.queue.blocked.Store(true)
 			}
 		}
@@ -90,10 +90,8 @@ func Drain(log *slog.Logger, writeLast func()) bool {
 	done := q.add(writeLast)
 	for before := int64(-1); q.written.Load() != before; {
 		before = q.written.Load()
-		select {
-		case <-done:
+		if chans.Await(done, drainTimeout) {
 			return true
-		case <-time.After(drainTimeout):
 		}
 	}
 	return false

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/lib/chans"
 )
 
 const (
@@ -127,22 +129,18 @@ func (p *Process) ExitCode() int { return p.cmd.ProcessState.ExitCode() }
 
 // Stop ends the process. It fails if the process had already ended, because that spoils a measurement.
 func (p *Process) Stop() error {
-	select {
-	case <-p.ended:
+	if chans.Closed(p.ended) {
 		return fmt.Errorf("proc: %s ended by itself: %s\n%s", p.name, p.cmd.ProcessState, p.logTail())
-	default:
-		return p.end()
 	}
+	return p.end()
 }
 
 func (p *Process) end() error {
 	if err := p.Signal(syscall.SIGTERM); err != nil { // Windows has no such signal
 		_ = p.cmd.Process.Kill()
 	}
-	select {
-	case <-p.ended:
+	if chans.Await(p.ended, stopTimeout) {
 		return nil
-	case <-time.After(stopTimeout):
 	}
 	err := p.Kill()
 	return errors.Join(fmt.Errorf("proc: %s did not end within %v of SIGTERM and was killed", p.name, stopTimeout), err)

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/server/internal/config"
 )
 
@@ -109,13 +110,8 @@ func (c *certificates) remind(now time.Time) {
 
 // run reminds each day until ctx ends.
 func (c *certificates) run(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-time.After(reminder):
-			c.remind(now)
-		}
+	for chans.Sleep(ctx.Done(), reminder) {
+		c.remind(time.Now())
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 )
 
 // A caller sends requests for one key, one at a time and to each node in turn. It does not catch up after a delay, so a
@@ -55,9 +56,6 @@ func (c *cluster) load(ctx context.Context, callers []caller, during func() erro
 
 // sleep waits for d, or returns the error of ctx.
 func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
+	chans.Sleep(ctx.Done(), d)
 	return ctx.Err()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/core/inspector/display"
 	"github.com/jatah-io/jatah/core/parts"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/logging"
 	"github.com/jatah-io/jatah/internal/lib/wire"
 )
@@ -128,11 +129,7 @@ func (s *changeSender) flush() {
 	s.mu.Lock()
 	sending := s.sending
 	s.mu.Unlock()
-	if sending == nil {
-		return
-	}
-	select {
-	case <-sending:
-	case <-time.After(flushTimeout):
+	if sending != nil {
+		chans.Await(sending, flushTimeout)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/core/parts"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
@@ -71,10 +72,8 @@ func (w *watcher) run(p *parts.Parts) {
 	for {
 		w.poll(p.Engine.Health(), p.Joined(), time.Now())
 		w.logLoss(p.Engine.Loss(), partitions, p.Engine.Now())
-		select {
-		case <-w.done:
+		if !chans.Sleep(w.done, p.Grid.Nearest(interval)) {
 			return
-		case <-time.After(p.Grid.Nearest(interval)):
 		}
 	}
 }
@@ -82,10 +81,8 @@ func (w *watcher) run(p *parts.Parts) {
 // view compares a view with the one before. It does nothing after stop: members do not announce their leave to a node
 // that has left, so those that stop together with this node would seem to fail.
 func (w *watcher) view(v *cluster.View, now time.Time) {
-	select {
-	case <-w.done:
+	if chans.Closed(w.done) {
 		return
-	default:
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
