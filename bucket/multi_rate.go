@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/lib/convert"
 )
 
 // multiRate combines several rates in one limit, such as 10/s and 1000/h. All of them are charged, and the most
@@ -16,11 +18,7 @@ type multiRate []algorithm
 func (m multiRate) share(k, rank int64) algorithm { return m.divide(k, rank) }
 
 func (m multiRate) divide(k, rank int64) multiRate {
-	shares := make(multiRate, len(m))
-	for i, a := range m {
-		shares[i] = a.share(k, rank)
-	}
-	return shares
+	return multiRate(convert.All(m, func(a algorithm) algorithm { return a.share(k, rank) }))
 }
 
 func (m multiRate) retention() (longest time.Duration) {

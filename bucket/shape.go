@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/lib/convert"
 )
 
 // singleBucket reports whether the limit is a bucket with one rate.
@@ -56,15 +58,10 @@ func (s Spec) WithRates(rates []Rate) (Spec, error) {
 // periodError lists the periods of the limit, and suggests the equivalent of rate in the next longer one, or else in
 // the longest.
 func (s *Spec) periodError(rate Rate) error {
-	var periods []time.Duration
-	for _, own := range s.Rates {
-		periods = append(periods, cmp.Or(own.Per, time.Second)) // the zero Rate is 0/s
-	}
+	// The zero Rate is 0/s.
+	periods := convert.All(s.Rates, func(own Rate) time.Duration { return cmp.Or(own.Per, time.Second) })
 	slices.Sort(periods)
-	var names []string
-	for _, per := range periods {
-		names = append(names, "per "+periodName(per))
-	}
+	names := convert.All(periods, func(per time.Duration) string { return "per " + periodName(per) })
 	longer, _ := slices.BinarySearch(periods, rate.Per)
 	per := periods[min(longer, len(periods)-1)]
 	count, rest := mul(uint64(rate.Count), uint64(per)).div(uint64(rate.Per))

@@ -2,18 +2,14 @@ package client
 
 import (
 	"crypto/tls"
-	"fmt"
-	"io"
 	"os"
 	"sync"
+
+	"github.com/jatah-io/jatah/internal/lib/smallfile"
 )
 
-const (
-	// maxCredentialFile bounds the size of a file with a token, a key or certificates, in bytes.
-	maxCredentialFile = 4 << 20
-	// stdinPath is read through os.Stdin, because opening it fails if the input is a socket or another user's pipe.
-	stdinPath = "/dev/stdin"
-)
+// stdinPath is read through os.Stdin, because opening it fails if the input is a socket or another user's pipe.
+const stdinPath = "/dev/stdin"
 
 // A stream is a file that can be read only once, such as a pipe. A second read would find it empty, or wait for ever
 // for a writer.
@@ -36,36 +32,19 @@ func readCredentialFile(path string) ([]byte, error) {
 	}
 	info, err := os.Stat(path)
 	if err != nil || info.Mode().IsRegular() {
-		return readFile(path)
+		return smallfile.Read(path)
 	}
 	streams.Lock()
 	s, known := streams.byPath[path]
 	if !known || !os.SameFile(s.file, info) { // a path such as /dev/fd/3 can be used again for another pipe
-		s = stream{file: info, read: sync.OnceValues(func() ([]byte, error) { return readFile(path) })}
+		s = stream{file: info, read: sync.OnceValues(func() ([]byte, error) { return smallfile.Read(path) })}
 		streams.byPath[path] = s
 	}
 	streams.Unlock()
 	return s.read()
 }
 
-var readStdin = sync.OnceValues(func() ([]byte, error) { return readBounded(os.Stdin) })
-
-func readFile(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return readBounded(f)
-}
-
-func readBounded(f *os.File) ([]byte, error) {
-	data, err := io.ReadAll(io.LimitReader(f, maxCredentialFile+1))
-	if len(data) > maxCredentialFile {
-		return nil, fmt.Errorf("%s is larger than %d MiB: is it the right file?", f.Name(), maxCredentialFile>>20)
-	}
-	return data, err
-}
+var readStdin = sync.OnceValues(func() ([]byte, error) { return smallfile.ReadOpen(os.Stdin) })
 
 // readKeyPair is like [tls.LoadX509KeyPair], but either file may be a stream.
 func readKeyPair(certFile, keyFile string) (*tls.Certificate, error) {

@@ -8,6 +8,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/testclient"
 )
 
 func TestKeysAreListedWithTheirExactBytes(t *testing.T) {
@@ -20,7 +21,7 @@ func TestKeysAreListedWithTheirExactBytes(t *testing.T) {
 		var got []client.Key
 		for cursor, more := "", true; more; more = cursor != "" {
 			path := "/v1/keys?limit=api&count=1&cursor=" + url.QueryEscape(cursor)
-			page, err := bodies.Get[bodies.KeyPage](t.Context(), c, path)
+			page, err := testclient.Get[bodies.KeyPage](t.Context(), c, path)
 			if err != nil || len(page.Keys) != 1 {
 				t.Fatalf("page = %+v, %v, want one key", page, err)
 			}
@@ -30,7 +31,7 @@ func TestKeysAreListedWithTheirExactBytes(t *testing.T) {
 			cursor = page.Next
 		}
 		expect.Equal(t, "keys", got, want)
-		_, err := bodies.Get[bodies.KeyPage](t.Context(), c, "/v1/keys?limit=no")
+		_, err := testclient.Get[bodies.KeyPage](t.Context(), c, "/v1/keys?limit=no")
 		wantError(t, "an unknown limit", err, client.ErrUnknownLimit)
 	})
 }

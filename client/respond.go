@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
@@ -38,7 +39,7 @@ func (v *verdict) unavailable() bool { return v.Source == "deny" || v.EmptyShare
 // respond passes a request on after its delay, or denies it.
 func (v *verdict) respond(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	if v.OK && v.Delay > 0 {
-		v.Err = sleep(r.Context(), v.Delay)
+		v.Err = chans.SleepContext(r.Context(), v.Delay)
 		v.OK = v.Err == nil
 	}
 	v.setHeaders(w.Header(), r)

@@ -54,16 +54,8 @@ func (r *Retry) pause(ctx context.Context, after time.Duration, n int, cause err
 		}
 		backoff = min(backoff, (left-after)/2) // leaves time for the next attempt
 	}
-	if err := sleep(ctx, saturatingAdd(after, backoff)); err != nil {
+	if err := chans.SleepContext(ctx, saturatingAdd(after, backoff)); err != nil {
 		return errorf("waiting for the next attempt: %w; the last one: %w", err, cause)
-	}
-	return nil
-}
-
-// sleep waits for d, or returns the error of a context that ends before.
-func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 || !chans.Sleep(ctx.Done(), d) {
-		return ctx.Err()
 	}
 	return nil
 }

@@ -25,9 +25,7 @@ import (
 func (l *Limiter) Wait(ctx context.Context, key Key, cost int64) Decision {
 	w := l.c.waits.join(ctx, string(l.object(key).text("route", l.route)))
 	defer w.leave()
-	select {
-	case <-w.first:
-	case <-ctx.Done():
+	if !chans.Receive(ctx, w.first) {
 		return Decision{Err: ctx.Err()}
 	}
 	for n := 0; ; n++ {
@@ -166,15 +164,13 @@ func (w *waiter) pass(ctx context.Context, r Request) Decision {
 // await waits until the queue's booking is due, and consumes it. If the waiter gives up, the booking stays.
 func (w *waiter) await(ctx context.Context) (d Decision, gaveUp bool) {
 	b := w.queue.booking
-	select {
-	case <-b.answered:
-	case <-ctx.Done():
+	if !chans.Receive(ctx, b.answered) {
 		return Decision{Err: ctx.Err()}, true
 	}
 	d = b.decision
 	if delay := time.Until(b.due); d.OK {
 		if endsInTime(ctx, delay) {
-			d.Err = sleep(ctx, delay)
+			d.Err = chans.SleepContext(ctx, delay)
 		} else {
 			d.RetryAfter, d.Err = max(0, delay), deadlineError(delay, time.Until(w.deadline), errDenied)
 		}

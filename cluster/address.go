@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/lib/convert"
 )
 
 // A node that listens on all interfaces picks the address it advertises, and re-evaluates that choice while it runs.
@@ -172,12 +174,8 @@ func (g *gossip) checkAddress(fresh []netip.AddrPort) {
 		all = append(all, l.addrs...)
 	}
 	g.mu.Unlock()
-	var seeds []netip.Addr
-	for _, a := range all {
-		seeds = append(seeds, a.Addr())
-	}
 	old := g.Addr()
-	ip, err := chooseAddress(g.cfg.host, old.Addr(), seeds)
+	ip, err := chooseAddress(g.cfg.host, old.Addr(), convert.All(all, netip.AddrPort.Addr))
 	if err != nil {
 		g.warn("address", "cluster: advertised address is gone and no replacement was found", "address", old, "error", err)
 	} else if ip != old.Addr() {

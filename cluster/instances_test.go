@@ -125,7 +125,7 @@ func TestAnInstanceNeedsNoGossip(t *testing.T) {
 		for _, o := range []op{opForget, opMeta, opDigest, opPing, 200} {
 			for from, to := range map[*node]string{n1: "s2", s2: "n1"} {
 				_, err := from.sendControl(t.Context(), from.snap.Load().byName[to], control{Op: o, Addr: at(1)})
-				expect.ErrorSays(t, fmt.Sprint("operation ", o, " to ", to), err, ErrRemote, "on a stream")
+				expect.ErrorSays(t, fmt.Sprint("operation ", o, " to ", to), err, rpc.ErrRemote, "on a stream")
 			}
 		}
 		membership{s2.Cluster}.NoteNonMember(9)

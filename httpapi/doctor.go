@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 )
 
 // doctorTimeout bounds the wait for the members. They probe each other for a second, and a stream may take another.
@@ -55,12 +56,10 @@ func (rounds *doctorRounds) join(
 		}()
 	}
 	rounds.mu.Unlock()
-	select {
-	case <-round.done:
-		return round.found, round.err
-	case <-ctx.Done():
+	if !chans.Receive(ctx, round.done) {
 		return inspect.Diagnosis{}, ctx.Err()
 	}
+	return round.found, round.err
 }
 
 func doctorOf(d *inspect.Diagnosis) bodies.Diagnosis {

@@ -169,9 +169,3 @@ func (r *Ring) Backup(p int) (string, bool) {
 
 // Members returns a sorted copy of the member names.
 func (r *Ring) Members() []string { return slices.Clone(r.members) }
-
-// Has reports whether name is a member.
-func (r *Ring) Has(name string) bool {
-	_, found := slices.BinarySearch(r.members, name)
-	return found
-}

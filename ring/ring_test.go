@@ -43,7 +43,7 @@ func check(t testing.TB, r *Ring) {
 	t.Helper()
 	loads := make(map[string]int)
 	for p, owner := range owners(t, r) {
-		if len(r.Members()) > 0 && !r.Has(owner) {
+		if len(r.Members()) > 0 && !slices.Contains(r.Members(), owner) {
 			t.Fatalf("partition %d belongs to %q, which is no member", p, owner)
 		}
 		loads[owner]++
@@ -97,7 +97,7 @@ func TestAnyNumberOfMembersAndPartitions(t *testing.T) {
 		for p := range c.partitions {
 			owner, _ := r.Owner(p)
 			backup, ok := r.Backup(p)
-			if want := c.members > 1; ok != want || r.Has(backup) != want {
+			if want := c.members > 1; ok != want || slices.Contains(r.Members(), backup) != want {
 				t.Errorf("%+v: Backup(%d) = %q, %v, want a member: %v", c, p, backup, ok, want)
 			} else if backup == owner {
 				t.Errorf("%+v: the backup of partition %d is its owner %q", c, p, owner)
@@ -114,7 +114,7 @@ func TestPartitionsWithoutAnOwner(t *testing.T) {
 	}
 	for _, r := range []*Ring{mustNew(t, Config{}), mustNew(t, Config{}, []string{}...), new(Ring)} {
 		unowned(r, r.Partition(r.Hash("api", "u1")))
-		if len(r.Members()) != 0 || r.Has("") {
+		if len(r.Members()) != 0 || slices.Contains(r.Members(), "") {
 			t.Errorf("an empty ring has the members %q", r.Members())
 		}
 	}

@@ -4,8 +4,9 @@ import (
 	"cmp"
 	"container/heap"
 	"math"
-	"slices"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/lib/minheap"
 )
 
 // idle is the timer's deadline when no event is scheduled.
@@ -20,24 +21,14 @@ type event struct {
 	pipe *pipe  // of a stream, else nil
 }
 
-// queue is a [heap.Interface] of events, the earliest first. One queue with one timer keeps arrivals in exact order.
-// Separate timers for the same moment would fire in any order.
-type queue []*event
+// queue is a heap of events, the earliest first. One queue with one timer keeps arrivals in exact order. Separate
+// timers for the same moment would fire in any order.
+type queue = minheap.Heap[*event]
 
-func (q queue) Len() int      { return len(q) }
-func (q queue) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
-func (q *queue) Push(e any)   { *q = append(*q, e.(*event)) }
-
-func (q queue) Less(i, j int) bool {
-	return cmp.Or(cmp.Compare(q[i].at, q[j].at), cmp.Compare(q[i].seq, q[j].seq)) < 0
+func (e *event) Before(o *event) bool {
+	return cmp.Or(cmp.Compare(e.at, o.at), cmp.Compare(e.seq, o.seq)) < 0
 }
-
-func (q *queue) Pop() any {
-	last := len(*q) - 1
-	e := (*q)[last]
-	*q = slices.Delete(*q, last, last+1)
-	return e
-}
+func (e *event) SetIndex(int) {} // no event is removed early
 
 func (n *Network) now() time.Duration { return time.Since(n.epoch) }
 

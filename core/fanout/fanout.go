@@ -11,11 +11,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/internal/lib/lazymap"
+	"github.com/jatah-io/jatah/internal/lib/parallel"
 	"github.com/jatah-io/jatah/internal/lib/wire"
 )
 
@@ -138,17 +138,13 @@ func (ts *Topics) CallStateful(ctx context.Context, topic string, request []byte
 func (ts *Topics) callEach(ctx context.Context, replies []Reply, topic string, request []byte) []Reply {
 	ctx, cancel := WithDefaultTimeout(ctx, defaultTimeout)
 	defer cancel()
-	var wg sync.WaitGroup
-	for i := range replies {
+	parallel.Range(replies, func(i int, _ Reply) {
 		if r := &replies[i]; r.Err == nil {
-			wg.Go(func() {
-				r.Body, r.Err = ts.Call(ctx, r.Node, topic, request)
-				r.At = time.Now()
-				r.Absent = r.IsInstance && r.Node != ts.self && errors.Is(r.Err, ErrNoResponse)
-			})
+			r.Body, r.Err = ts.Call(ctx, r.Node, topic, request)
+			r.At = time.Now()
+			r.Absent = r.IsInstance && r.Node != ts.self && errors.Is(r.Err, ErrNoResponse)
 		}
-	}
-	wg.Wait()
+	})
 	return replies
 }
 

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/lib/convert"
+	"github.com/jatah-io/jatah/internal/lib/parallel"
 	"github.com/jatah-io/jatah/internal/lib/wire"
 )
 
@@ -157,11 +159,7 @@ func (q *query) gather(ctx context.Context, server string, names []string) []Rep
 }
 
 func instanceReplies(names []string) []Reply {
-	replies := make([]Reply, len(names))
-	for i, name := range names {
-		replies[i] = Reply{Node: name, IsInstance: true}
-	}
-	return replies
+	return convert.All(names, func(name string) Reply { return Reply{Node: name, IsInstance: true} })
 }
 
 // connected returns the instances that this node can call itself.
@@ -192,10 +190,8 @@ func (ts *Topics) serveGather(ctx context.Context, q gatherRequest) (a gatherRes
 	ctx, cancel := context.WithTimeout(ctx, q.Timeout)
 	defer cancel()
 	a.Responses = make([][]byte, len(q.To))
-	var wg sync.WaitGroup
-	for i, name := range q.To {
-		wg.Go(func() { a.Responses[i], _ = ts.cluster.Call(ctx, name, q.Request) }) // an error leaves it empty
-	}
-	wg.Wait()
+	parallel.Range(q.To, func(i int, name string) {
+		a.Responses[i], _ = ts.cluster.Call(ctx, name, q.Request) // an error leaves it empty
+	})
 	return a, nil
 }

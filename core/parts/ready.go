@@ -119,12 +119,7 @@ func (p *Parts) whyStopped() error {
 // whyNotJoined says what a new member is waiting for.
 func (p *Parts) whyNotJoined() error {
 	v := p.Cluster.View()
-	stateful := 0
-	for _, m := range v.Members {
-		if !m.IsInstance {
-			stateful++
-		}
-	}
+	stateful := len(v.StatefulNames())
 	switch {
 	case v.NameErr != nil:
 		return nodeerr.Explain(nodeerr.ErrNotReady, "%w", v.NameErr)

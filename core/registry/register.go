@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/core/internal/sources"
 	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/internal/lib/chans"
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/lib/logging"
 	"github.com/jatah-io/jatah/internal/lib/replicated"
@@ -123,11 +124,7 @@ func (r *Registry) changeRegister(writes ...replicated.Write) error {
 }
 
 func namesOf(writes []replicated.Write) []string {
-	names := make([]string, len(writes))
-	for i := range writes {
-		names[i] = writes[i].Name
-	}
-	return names
+	return convert.All(writes, func(w replicated.Write) string { return w.Name })
 }
 
 func timeoutFor(names []string) time.Duration {

@@ -211,14 +211,13 @@ func (d *Dir) limitsDirty() bool {
 
 // runLimits writes after each change, and retries a failed write at every interval.
 func (d *Dir) runLimits(every time.Duration) {
-	t := time.NewTicker(every)
-	defer t.Stop()
+	tick := time.Tick(every)
 	for {
 		select {
 		case <-d.stop:
 			return
 		case <-d.cfg.Changes:
-		case <-t.C:
+		case <-tick:
 			if !d.limitsDirty() {
 				continue
 			}

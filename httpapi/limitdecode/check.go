@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/lib/cidr"
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/decode"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/lib/userinput"
@@ -111,10 +112,8 @@ func (s *Spec) checkOverrides(cur decode.Cursor) (ok bool) {
 }
 
 // planNames returns the sorted names of all written plans, even of invalid ones.
-func planNames(limit decode.Cursor) (names []string) {
-	for _, m := range limit.Field("plans").Members {
-		names = append(names, m.Name.Text)
-	}
+func planNames(limit decode.Cursor) []string {
+	names := convert.All(limit.Field("plans").Members, func(m decode.Member) string { return m.Name.Text })
 	slices.Sort(names)
 	return slices.Compact(names)
 }

@@ -122,10 +122,7 @@ func (p *statusParts) describe(d *descriptor, now time.Time) {
 	if reset == jatah.Never {
 		return
 	}
-	p.reset.Seconds = int64(reset / time.Second)
-	if reset%time.Second > 0 {
-		p.reset.Seconds++
-	}
+	p.reset.Seconds = web.CeilSeconds(reset)
 	p.status.DurationUntilReset = &p.reset
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/jatah-io/jatah/core/fanout"
@@ -14,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/internal/lib/parallel"
 	"github.com/jatah-io/jatah/internal/lib/userinput"
 	"github.com/jatah-io/jatah/internal/lib/wire"
 )
@@ -218,12 +218,10 @@ func (x *Explainer) HandOffDenials(ctx context.Context) {
 		notice.Gap = max(notice.Gap, gap.Until)
 	}
 	request := wire.Marshal(notice)
-	var wg sync.WaitGroup
-	for _, m := range stateful {
-		// A member that misses the notice only warns without need.
-		wg.Go(func() { _, _ = x.parts.Topics.Call(ctx, m.Name, adoptTopic, request) })
-	}
-	wg.Wait()
+	// A member that misses the notice only warns without need.
+	parallel.Range(stateful, func(_ int, m inspect.MemberInfo) {
+		_, _ = x.parts.Topics.Call(ctx, m.Name, adoptTopic, request)
+	})
 }
 
 // fitRequest returns how many of the denials fit into one request.

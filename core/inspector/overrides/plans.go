@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/core/inspector/display"
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -39,10 +40,8 @@ func (u PlanUse) MissingFrom(definition *spec.Spec) PlanUse {
 
 // String returns, for example, `the plan "gold" (2 keys)`.
 func (u PlanUse) String() string {
-	var all []string
-	for _, plan := range slices.Sorted(maps.Keys(u)) {
-		all = append(all, fmt.Sprintf("%q (%s)", plan, display.Plural(u[plan], "key")))
-	}
+	describe := func(plan string) string { return fmt.Sprintf("%q (%s)", plan, display.Plural(u[plan], "key")) }
+	all := convert.All(slices.Sorted(maps.Keys(u)), describe)
 	if len(all) == 1 {
 		return "the plan " + all[0]
 	}

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/core/fanout"
-	"github.com/jatah-io/jatah/core/inspector/internal/members"
 	"github.com/jatah-io/jatah/core/parts"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
@@ -57,7 +56,7 @@ func (col *Collector) FullStats() FullStats {
 func (col *Collector) addClusterStats(s *FullStats) {
 	c := col.parts.Cluster.Stats()
 	v := col.parts.Cluster.View()
-	s.Members = len(members.StatefulNames(v))
+	s.Members = len(v.StatefulNames())
 	for _, l := range v.Lost {
 		if !l.Left {
 			s.MembersFailed++

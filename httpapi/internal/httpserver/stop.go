@@ -1,6 +1,7 @@
 package httpserver
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"io"
@@ -58,10 +59,8 @@ type trackedConnKey struct{}
 // newStopper hooks into a server that does not run yet. It keeps the hooks that the server has.
 func newStopper(stopping, stopped context.Context, srv *http.Server) *stopper {
 	s := &stopper{stopping: stopping, stopped: stopped}
-	next, connContext, stateChanged := srv.Handler, srv.ConnContext, srv.ConnState
-	if next == nil {
-		next = http.DefaultServeMux
-	}
+	next := cmp.Or[http.Handler](srv.Handler, http.DefaultServeMux)
+	connContext, stateChanged := srv.ConnContext, srv.ConnState
 	srv.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.admit(w, r)
 		next.ServeHTTP(w, r)

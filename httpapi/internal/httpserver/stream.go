@@ -7,9 +7,11 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/lib/userinput"
 	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
@@ -48,12 +50,8 @@ func isProxied(head http.Header) bool {
 
 // hasToken reports whether the lines of a header list a token, in any letter case.
 func hasToken(lines []string, token string) bool {
-	for listed := range strings.SplitSeq(strings.Join(lines, ","), ",") {
-		if strings.EqualFold(strings.TrimSpace(listed), token) {
-			return true
-		}
-	}
-	return false
+	listed := userinput.List(strings.Join(lines, ","), ",")
+	return slices.ContainsFunc(listed, func(one string) bool { return strings.EqualFold(one, token) })
 }
 
 // Upgrade turns the connection of r into a stream, calls serve, and ends the stream. If that is not possible, it

@@ -1,7 +1,10 @@
 // Package chans names the select statements that only poll a channel, or wait for one with a timeout.
 package chans
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // TrySend sends v unless that would block, and reports whether it did.
 func TrySend[T any](c chan<- T, v T) bool {
@@ -38,3 +41,21 @@ func Await(done <-chan struct{}, timeout time.Duration) bool {
 
 // Sleep waits for d. It returns false if stop is closed first.
 func Sleep(stop <-chan struct{}, d time.Duration) bool { return !Await(stop, d) }
+
+// SleepContext waits for d, or returns the error of a context that ends before.
+func SleepContext(ctx context.Context, d time.Duration) error {
+	if d <= 0 || !Sleep(ctx.Done(), d) {
+		return ctx.Err()
+	}
+	return nil
+}
+
+// Receive waits until c delivers or is closed. It returns false if ctx ends first.
+func Receive(ctx context.Context, c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -76,10 +76,7 @@ func (h final) write(ctx context.Context, r slog.Record) {
 // Await waits until the lines that are queued now have been written, or until ctx ends.
 func Await(ctx context.Context, log *slog.Logger) {
 	if done := handlerOf(log).queue.last.Load(); done != nil {
-		select {
-		case <-*done:
-		case <-ctx.Done():
-		}
+		chans.Receive(ctx, *done)
 	}
 }
 

@@ -7,6 +7,11 @@ import (
 	"sync/atomic"
 )
 
+// Range calls do for all elements of a list at once, and returns when all calls have.
+func Range[T any](list []T, do func(i int, element T)) {
+	All(len(list), len(list), func(i int) { do(i, list[i]) })
+}
+
 // All is [Each] for calls that cannot fail, and that must all be made.
 func All(workers, n int, do func(i int)) {
 	_ = Each(context.Background(), workers, n, func(_ context.Context, i int) error {

@@ -80,8 +80,7 @@ func (s Spec) open() (*os.File, error) {
 func (p *Process) WaitReady(ctx context.Context, ready func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
+	tick := time.Tick(20 * time.Millisecond)
 	var last error // the last error before the timeout, which says more than the timeout does
 	for {
 		try, stop := context.WithTimeout(ctx, time.Second)
@@ -98,7 +97,7 @@ func (p *Process) WaitReady(ctx context.Context, ready func(context.Context) err
 			return fmt.Errorf("proc: %s ended before it was ready: %s\n%s", p.name, p.cmd.ProcessState, p.logTail())
 		case <-ctx.Done():
 			return fmt.Errorf("proc: %s is not ready: %w: %w\n%s", p.name, ctx.Err(), last, p.logTail())
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 }

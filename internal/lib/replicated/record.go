@@ -26,7 +26,7 @@ type record struct {
 	Later wire.Unknown
 
 	shard int // shardOf(Name)
-	index int // of a tombstone in its recordHeap; guarded by Register.mu
+	index int // of a tombstone in its heap; guarded by Register.mu
 }
 
 // recordOf returns the record of a write, without Stamps.
@@ -86,30 +86,8 @@ func (w *record) tombstone() *record {
 	return &record{Name: w.Name, Version: w.Version, Origin: w.Origin, Deleted: true, Stamps: w.Stamps, shard: w.shard}
 }
 
-// recordHeap is a container/heap with the oldest record first.
-type recordHeap []*record
-
-func (h *recordHeap) Len() int           { return len(*h) }
-func (h *recordHeap) Less(i, j int) bool { return (*h)[i].compare((*h)[j]) < 0 }
-
-func (h *recordHeap) Swap(i, j int) {
-	all := *h
-	all[i], all[j] = all[j], all[i]
-	all[i].index, all[j].index = i, j
-}
-
-func (h *recordHeap) Push(x any) {
-	w, _ := x.(*record)
-	w.index = len(*h)
-	*h = append(*h, w)
-}
-
-func (h *recordHeap) Pop() any {
-	last := len(*h) - 1
-	w := (*h)[last]
-	*h = slices.Delete(*h, last, last+1)
-	return w
-}
+func (w *record) Before(o *record) bool { return w.compare(o) < 0 }
+func (w *record) SetIndex(i int)        { w.index = i }
 
 // recordOverhead is the maximum encoded size of a record, excluding Name, Value and Later.
 const recordOverhead = 85

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/errtext"
+	"github.com/jatah-io/jatah/internal/lib/minheap"
 )
 
 // MaxValue is the maximum size of one value, in bytes.
@@ -84,8 +85,8 @@ type table struct {
 	maxNames, maxBytes, maxTombstones int
 
 	records    map[string]*record
-	tombstones recordHeap // the deletions among them
-	bytes      int        // of all values
+	tombstones minheap.Heap[*record] // the deletions among them, the oldest first
+	bytes      int                   // of all values
 }
 
 // growth is what writes add to a table.

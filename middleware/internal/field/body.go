@@ -4,6 +4,7 @@ import (
 	"io"
 	"mime"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 )
@@ -124,10 +125,9 @@ func hasExtendedBoundary(h http.Header) bool {
 
 // opaqueBody reports whether an application may decode the body to something other than the middleware sees.
 func opaqueBody(h http.Header) bool {
-	for _, coding := range h.Values("Content-Encoding") {
-		if !strings.EqualFold(strings.TrimSpace(coding), "identity") {
-			return true
-		}
+	transforms := func(coding string) bool { return !strings.EqualFold(strings.TrimSpace(coding), "identity") }
+	if slices.ContainsFunc(h.Values("Content-Encoding"), transforms) {
+		return true
 	}
 	types := h.Values("Content-Type")
 	if len(types) != 1 {

@@ -23,6 +23,7 @@ import (
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/httpapi/bodies"
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/server/internal/config"
 )
@@ -122,9 +123,7 @@ func (a *api) completeLimit(cmd *cobra.Command, args []string, _ string) (names 
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
 	list, _ := fetch[bodies.Limits](ctx, a, "/v1/limits") // a shell cannot show an error, so it gets no names
-	for _, l := range list.Limits {
-		names = append(names, l.Name)
-	}
+	names = convert.All(list.Limits, func(l client.Limit) string { return l.Name })
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 

@@ -110,10 +110,8 @@ func describeCost(c *config.EdgeCost) string {
 		return fmt.Sprint(c.Tokens)
 	}
 	if c.Per == 0 {
-		var costs []string
-		for _, value := range slices.Sorted(maps.Keys(c.Values)) {
-			costs = append(costs, fmt.Sprintf("%q %d", value, c.Values[value]))
-		}
+		describe := func(value string) string { return fmt.Sprintf("%q %d", value, c.Values[value]) }
+		costs := convert.All(slices.Sorted(maps.Keys(c.Values)), describe)
 		return fmt.Sprintf("by ?%s= (%s)", c.Query, strings.Join(costs, ", "))
 	}
 	text := fmt.Sprintf("1 for each %d of ?%s=", c.Per, c.Query)

@@ -203,7 +203,7 @@ func (l *loader) checkRuleLimit(rl EdgeLimit, cur decode.Cursor) {
 		cur.Field("plan").Report("the limit %q has no plan %q: %s",
 			rl.Limit, userinput.Shorten(rl.Plan), suggest(rl.Plan, plans, "it has no plans"))
 	}
-	if capacity := largestCapacity(limit); rl.Cost != nil && rl.Cost.highest() > capacity {
+	if capacity := spec.LargestCapacity(&limit); rl.Cost != nil && rl.Cost.highest() > capacity {
 		cur.Field("cost").Report("the limit %q never lets more than %d pass at once: write that or less",
 			rl.Limit, capacity)
 	}
@@ -250,12 +250,4 @@ func (c *EdgeCost) highest() (highest int64) {
 		highest = max(highest, cost)
 	}
 	return highest
-}
-
-// largestCapacity returns the largest cost that can pass under any plan or override.
-func largestCapacity(limit spec.Spec) (largest int64) {
-	for variant := range spec.Variants(&limit) {
-		largest = max(largest, variant.Capacity())
-	}
-	return largest
 }

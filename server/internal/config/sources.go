@@ -12,6 +12,8 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/core/nodeconfig"
+	"github.com/jatah-io/jatah/internal/lib/convert"
+	"github.com/jatah-io/jatah/internal/lib/smallfile"
 )
 
 // Sources is a snapshot of the configuration files, with the environment and the flags. [Read] makes it. It is not safe
@@ -100,7 +102,7 @@ func (s *Sources) content() []byte {
 func (s *Sources) readMain() {
 	read := nodeconfig.ReadFile
 	if s.mainOnce {
-		read = nodeconfig.ReadStream
+		read = smallfile.Read
 	}
 	data, err := read(s.path)
 	if err != nil {
@@ -284,11 +286,8 @@ func (s *Sources) Reloadable() bool {
 }
 
 // LimitFiles are the names of the files that were read in limits_dir.
-func (s *Sources) LimitFiles() (names []string) {
-	for _, d := range s.limitsDir.files {
-		names = append(names, filepath.Base(d.Name))
-	}
-	return names
+func (s *Sources) LimitFiles() []string {
+	return convert.All(s.limitsDir.files, func(d Document) string { return filepath.Base(d.Name) })
 }
 
 // CheckNotEmpty returns an error if the configuration file exists but sets nothing. A full disk or an interrupted save

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/lib/chans"
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/proc"
 )
 
@@ -141,13 +143,13 @@ func (s *story) normal(ctx context.Context) error {
 	var calm map[string]int
 	var abuse map[string][]record
 	records, err := s.play(ctx, traffic()[:users], false, func() (err error) {
-		if err := sleep(ctx, 3*time.Second); err != nil {
+		if err := chans.SleepContext(ctx, 3*time.Second); err != nil {
 			return err
 		}
 		if calm, err = s.counters(ctx, waitedTotal, decisionsTotal); err != nil {
 			return err
 		}
-		abuse, err = s.load(ctx, traffic()[users:], func() error { return sleep(ctx, 5*time.Second) })
+		abuse, err = s.load(ctx, traffic()[users:], func() error { return chans.SleepContext(ctx, 5*time.Second) })
 		return err
 	})
 	if err != nil {
@@ -159,10 +161,8 @@ func (s *story) normal(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var latencies []float64
-	for _, r := range slices.Concat(records["users"], s.abuse) {
-		latencies = append(latencies, 1000*(r.Done-r.Sent).Seconds())
-	}
+	milliseconds := func(r record) float64 { return 1000 * (r.Done - r.Sent).Seconds() }
+	latencies := convert.All(slices.Concat(records["users"], s.abuse), milliseconds)
 	if len(latencies) == 0 {
 		return errors.New("this machine was too busy to send a request")
 	}
@@ -189,7 +189,7 @@ func (s *story) rollingRestart(ctx context.Context) error {
 	s.say("  Meanwhile a customer spends a quota of %d a day. Nothing is saved to disk.", dailyQuota)
 	records, err := s.play(ctx, traffic(caller{"daily", "daily", "acme", 20}), false, func() error {
 		for _, n := range s.nodes {
-			if err := sleep(ctx, time.Second); err != nil {
+			if err := chans.SleepContext(ctx, time.Second); err != nil {
 				return err
 			}
 			began := time.Now()
@@ -258,17 +258,17 @@ func (s *story) kill(ctx context.Context) error {
 		}
 		failover = time.Since(began)
 		s.say("  %s took over after %.1f s. Two nodes carry the load.", state.Owner, failover.Seconds())
-		return sleep(ctx, 3*time.Second)
+		return chans.SleepContext(ctx, 3*time.Second)
 	}
 	records, err := s.play(ctx, traffic(), true, func() error {
-		if err := sleep(ctx, time.Second); err != nil {
+		if err := chans.SleepContext(ctx, time.Second); err != nil {
 			return err
 		}
 		if err := s.crash(ctx, victim, whileDown); err != nil {
 			return err
 		}
 		s.say("  %s was started again and has rejoined.", victim.name)
-		return sleep(ctx, time.Second)
+		return chans.SleepContext(ctx, time.Second)
 	})
 	if err != nil {
 		return err
@@ -306,7 +306,7 @@ func (s *story) intervene(ctx context.Context) error {
 	s.say("  one floods the total while a quiet one sends 10/s.")
 	greedy := caller{"greedy", "tenant", "greedy", 100}
 	callers := traffic(greedy, greedy, greedy, greedy, caller{"quiet", "tenant", "quiet", 10})
-	records, err := s.play(ctx, callers, false, func() error { return sleep(ctx, 5*time.Second) })
+	records, err := s.play(ctx, callers, false, func() error { return chans.SleepContext(ctx, 5*time.Second) })
 	if err != nil {
 		return err
 	}
@@ -330,6 +330,6 @@ func (s *story) keep(ctx context.Context) {
 	s.say("  jatah cluster")
 	callers := slices.Concat(traffic()[:users/5], []caller{{abuser, "api", abuser, 10}})
 	for ctx.Err() == nil { // in rounds, so that the records do not pile up
-		_, _ = s.load(ctx, callers, func() error { return sleep(ctx, time.Minute) })
+		_, _ = s.load(ctx, callers, func() error { return chans.SleepContext(ctx, time.Minute) })
 	}
 }

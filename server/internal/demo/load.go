@@ -39,7 +39,7 @@ func (c *cluster) load(ctx context.Context, callers []caller, during func() erro
 		wg.Go(func() {
 			interval := time.Second / time.Duration(who.perSecond)
 			wait := rand.N(interval)
-			for next := i; sleep(running, wait) == nil; next++ {
+			for next := i; chans.SleepContext(running, wait) == nil; next++ {
 				r := c.take(ctx, who.limit, who.key, next)
 				mu.Lock()
 				records[who.group] = append(records[who.group], r)
@@ -52,10 +52,4 @@ func (c *cluster) load(ctx context.Context, callers []caller, during func() erro
 	stop()
 	wg.Wait()
 	return records, err
-}
-
-// sleep waits for d, or returns the error of ctx.
-func sleep(ctx context.Context, d time.Duration) error {
-	chans.Sleep(ctx.Done(), d)
-	return ctx.Err()
 }

@@ -7,11 +7,11 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/errno"
+	"github.com/jatah-io/jatah/internal/lib/parallel"
 	"github.com/jatah-io/jatah/server/internal/config"
 )
 
@@ -36,15 +36,11 @@ func Startup(ctx context.Context, cfg *config.Config) (all []Finding) {
 // tryEach checks some addresses concurrently.
 func tryEach(ctx context.Context, addresses []string, try func(context.Context, string) []Finding) []Finding {
 	found := make([][]Finding, len(addresses))
-	var wg sync.WaitGroup
-	for i, address := range addresses {
-		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-			defer cancel()
-			found[i] = try(ctx, address)
-		})
-	}
-	wg.Wait()
+	parallel.Range(addresses, func(i int, address string) {
+		ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+		defer cancel()
+		found[i] = try(ctx, address)
+	})
 	return slices.Concat(found...)
 }
 

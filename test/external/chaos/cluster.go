@@ -18,6 +18,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/internal/lib/proc"
 	"github.com/jatah-io/jatah/test/kit/netlab"
+	"github.com/jatah-io/jatah/test/kit/testclient"
 )
 
 // cluster is the processes and the network between them.
@@ -206,7 +207,7 @@ func (c *cluster) healthy(ctx context.Context) error {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
-		v, err := bodies.Get[bodies.Cluster](ctx, n.client, "/v1/cluster")
+		v, err := testclient.Get[bodies.Cluster](ctx, n.client, "/v1/cluster")
 		cancel()
 		if err != nil {
 			return fmt.Errorf("%s: %w", n.name, err)

@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/test/kit/launch"
+	"github.com/jatah-io/jatah/test/kit/testclient"
 )
 
 // done records a step that is over.
@@ -274,7 +275,7 @@ func (r *run) step(ctx context.Context, s Step) error {
 		d.event.times = 2
 		d.event.nodes = []int{r.c.guest().index}
 	case Halves:
-		v, err := bodies.Get[bodies.Cluster](ctx, r.c.nodes[0].client, "/v1/cluster")
+		v, err := testclient.Get[bodies.Cluster](ctx, r.c.nodes[0].client, "/v1/cluster")
 		if err != nil {
 			return fmt.Errorf("finding the voters before step %d: %w", s.Number, err)
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/jatah-io/jatah/core/parts"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 )
 
 // doctorTimeout bounds Doctor where its context has no deadline.
@@ -171,12 +172,10 @@ func (e *reportCache) recent(ctx context.Context, build func(context.Context) he
 		}()
 	}
 	e.mu.Unlock()
-	select {
-	case <-x.done:
-		return x.report, nil
-	case <-ctx.Done():
+	if !chans.Receive(ctx, x.done) {
 		return healthReport{}, ctx.Err()
 	}
+	return x.report, nil
 }
 
 // maxFindings is how many findings of one check are listed. One fault, such as a closed port, can cause a finding

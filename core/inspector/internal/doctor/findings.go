@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/core/inspector/display"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/lib/buildinfo"
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -146,10 +147,7 @@ func grouped(values map[string]string) (groups int, text string) {
 		}
 		nodes[values[name]] = append(nodes[values[name]], name)
 	}
-	var parts []string
-	for _, s := range order {
-		parts = append(parts, display.List(nodes[s])+": "+s)
-	}
+	parts := convert.All(order, func(s string) string { return display.List(nodes[s]) + ": " + s })
 	return len(order), strings.Join(parts, "; ")
 }
 

@@ -57,11 +57,8 @@ func (w *review) checkLink(from string, l *link) {
 	backMayWork := packetsBack || back == nil
 	both := []string{from, l.To}
 	slices.Sort(both)
-	addr := l.Addr
-	if r := w.reports[l.To]; r != nil && r.Addr != "" {
-		addr = r.Addr
-	}
-	open := fmt.Sprintf("Open TCP from %s to %s, and preferably UDP.", w.addressOf(from), addr)
+	source, addr := w.addressOf(from, from), w.addressOf(l.To, l.Addr)
+	open := fmt.Sprintf("Open TCP from %s to %s, and preferably UDP.", source, addr)
 	switch {
 	case nothingArrives && backWorks:
 		w.problem("packets", both, fmt.Sprintf("No packet from %s arrives at %s; the other direction works.", from, l.To),
@@ -73,7 +70,7 @@ func (w *review) checkLink(from string, l *link) {
 			from, l.To), "See the logs of both, or lower cluster.packet_size.")
 	case l.Reach.Packet && !l.Reach.Stream:
 		w.problem("streams", both, fmt.Sprintf("TCP from %s to %s is closed; UDP packets arrive.", from, l.To),
-			fmt.Sprintf("Open TCP from %s to %s: joins and long messages need it.", w.addressOf(from), addr))
+			fmt.Sprintf("Open TCP from %s to %s: joins and long messages need it.", source, addr))
 	case l.Reach.Packet && l.Unresponsive > 0 && backMayWork:
 		w.problem("unresponsive", both, fmt.Sprintf("%s has not responded to %s for %v, though packets pass both ways.",
 			l.To, from, l.Unresponsive.Round(100*time.Millisecond)),
@@ -100,10 +97,10 @@ func (w *review) checkLateOwners() {
 	}
 }
 
-// addressOf returns the address of a member, or its name if it did not respond.
-func (w *review) addressOf(name string) string {
+// addressOf returns the address of a member, or otherwise if it did not respond.
+func (w *review) addressOf(name, otherwise string) string {
 	if r := w.reports[name]; r != nil && r.Addr != "" {
 		return r.Addr
 	}
-	return name
+	return otherwise
 }

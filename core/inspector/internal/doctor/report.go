@@ -16,7 +16,6 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/core/inspector/display"
-	"github.com/jatah-io/jatah/core/inspector/internal/members"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/lib/parallel"
@@ -118,7 +117,7 @@ func (ch *Checker) buildReport(ctx context.Context) healthReport {
 	c.LateOwners = ch.events.LateOwners(time.Now())
 	c.Membership = ch.membershipStatus()
 	v := ch.parts.Cluster.View()
-	c.Members = members.StatefulNames(v)
+	c.Members = v.StatefulNames()
 	self, _ := v.Member(ch.parts.Name)
 	c.Protocol, c.Process = self.Protocol, self.Process()
 	if c.IsInstance {

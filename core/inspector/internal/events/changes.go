@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/core/parts"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/lib/chans"
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/logging"
 	"github.com/jatah-io/jatah/internal/lib/wire"
 )
@@ -56,11 +57,7 @@ func (r *Recorder) NoteChange(ctx context.Context, c audit.Change) {
 
 // quoteKey puts each part of a key in quotes.
 func quoteKey(key string) string {
-	var parts []string
-	for _, part := range inspect.SplitKey(key) {
-		parts = append(parts, strconv.Quote(part))
-	}
-	return strings.Join(parts, " ")
+	return strings.Join(convert.All(inspect.SplitKey(key), strconv.Quote), " ")
 }
 
 // changeEvent is the event of a change, as it travels to the other members.

@@ -170,13 +170,3 @@ func neverIfNegative(d time.Duration) time.Duration {
 	}
 	return d
 }
-
-// StatefulNames returns the stateful members that gossip lists as alive, sorted.
-func StatefulNames(v *cluster.View) (names []string) {
-	for _, m := range v.Members {
-		if !m.IsInstance {
-			names = append(names, m.Name)
-		}
-	}
-	return names
-}
