@@ -42,14 +42,21 @@ func (*busyKey) Count(string, int64, int64, int64, int64) {}
 
 func (b *busyKey) cell() *Cell { return b.o.Cell(&b.policy, 0, 0, "k") }
 
-// do applies an operation as the engine does: a take tries the cell first.
+// do applies an operation as the engine does: a take and a peek try the cell first.
 func (b *busyKey) do(op Op, n int64, args Payload) (reply Reply) {
 	if c := b.cell(); c != nil && op == Take {
 		if out, decided := b.o.Take(c, n, b.now, false); decided {
 			return Reply{Status: OK, Free: out.Remaining}
 		}
 	}
-	b.o.Decide(b.now, &Request{Policy: &b.policy, Key: "k", Op: op, Tokens: n, Args: args, Counter: b, From: 1}, &reply)
+	r := &Request{Policy: &b.policy, Key: "k", Op: op, Tokens: n, Args: args, Counter: b, From: 1}
+	if op == Peek {
+		if result, found := b.o.PeekCell(r, &reply); found {
+			reply.Result = result
+			return reply
+		}
+	}
+	b.o.Decide(b.now, r, &reply)
 	return reply
 }
 
@@ -145,6 +152,13 @@ func TestAPeekIsNotOlderThanTheTakesThatItSees(t *testing.T) {
 	if left := b.do(Peek, 0, nil).Free; left < 98 {
 		t.Errorf("the peek shows %d tokens, but the key never had fewer than 98", left)
 	}
+}
+
+func TestAPeekDoesNotReadAClosedCell(t *testing.T) {
+	b := newBusyKey(t, "token_bucket", bucket.Per(100, time.Hour)).heat()
+	b.cell().tokens.Freeze()
+	_, found := b.o.PeekCell(&Request{Policy: &b.policy, Key: "k", Op: Peek}, new(Reply))
+	expect.Equal(t, "found", found, false)
 }
 
 func TestARefundLosesNoTakeThatOvertakesIt(t *testing.T) {
