@@ -1,41 +1,55 @@
 // Package index is a hash table with lock-free reads, keyed by a 64-bit hash. A take uses it to find its local state.
 //
 // An index holds one value per hash and stores no keys. The caller must compare the key of the value that it gets, and
-// cannot store a second key with the same hash. The package has no lock of its own: the caller serializes writers.
+// cannot store a second key with the same hash. The package has no lock of its own: the caller serializes writers,
+// except for Index.Add.
 package index
 
 import (
+	"math"
 	"math/bits"
 	"math/rand/v2"
 	"sync/atomic"
 )
 
-// Index is a hash table with open addressing. The zero value is empty. It must not be copied. Get and Empty are safe to
-// call at any time; calls of all other methods must be serialized.
+// Index is a hash table with open addressing. The zero value is empty. It must not be copied. Get, Empty, Len and Add
+// are safe to call at any time; calls of all other methods must be serialized.
 type Index[T any] struct {
 	table atomic.Pointer[table[T]] // nil while the index is empty
-	live  int                      // values
-	used  int                      // slots with a hash
 }
 
 // table has a fixed size. An index grows or shrinks by replacing it.
 type table[T any] struct {
 	slots []slot[T] // a power of two, at most two thirds of them used
 	shift int       // 64 - log2(len(slots))
+
+	live     atomic.Int64 // values
+	used     atomic.Int64 // slots with a hash; more after a failed Add
+	replaced atomic.Bool  // rebuild may have passed any slot already
 }
+
+func (t *table[T]) fits(used int64) bool { return 3*used <= 2*int64(len(t.slots)) }
 
 // slot is never reused for another hash, so a reader cannot get the value of the wrong one.
 type slot[T any] struct {
-	hash  atomic.Uint64 // with the lowest bit set; 0: the slot is free
+	hash  atomic.Uint64 // see stored; 0: the slot is free
 	value atomic.Pointer[T]
 }
 
 // secret randomizes the slot of a hash, so that an attacker cannot choose keys that collide.
 var secret = rand.Uint64() | 1
 
+// stored returns a hash as its slot has it. The hashes 0 and MaxUint64 count as equal.
+func stored(hash uint64) uint64 {
+	if hash == 0 {
+		return math.MaxUint64
+	}
+	return hash
+}
+
 // find returns the slot of a hash, or the free slot where it would be inserted.
 func (t *table[T]) find(hash uint64) (s *slot[T], found bool) {
-	hash |= 1
+	hash = stored(hash)
 	for i := hash * secret >> (t.shift & 63); ; i++ {
 		s = &t.slots[i&uint64(len(t.slots)-1)]
 		if h := s.hash.Load(); h == hash || h == 0 {
@@ -57,18 +71,49 @@ func (x *Index[T]) Get(hash uint64) *T {
 // Empty reports whether the index has no values.
 func (x *Index[T]) Empty() bool { return x.table.Load() == nil }
 
-// Put sets the value of a hash. v must not be nil.
+// Len returns the number of values.
+func (x *Index[T]) Len() int {
+	if t := x.table.Load(); t != nil {
+		return int(t.live.Load())
+	}
+	return 0
+}
+
+// Add sets the value of a hash that has none, if the index has room. v must not be nil.
+//
+// After a race with a method that replaces the table, Add returns false although v may be in the index. Only a
+// serialized Get can tell.
+func (x *Index[T]) Add(hash uint64, v *T) bool {
+	t := x.table.Load()
+	for t != nil {
+		s, found := t.find(hash)
+		if !found && !t.fits(t.used.Add(1)) {
+			return false
+		}
+		if found || s.hash.CompareAndSwap(0, stored(hash)) {
+			// Count the value first, so that rebuild either leaves room for it, or is noticed.
+			if t.live.Add(1); t.replaced.Load() || !s.value.CompareAndSwap(nil, v) {
+				t.live.Add(-1)
+				return false
+			}
+			return !t.replaced.Load()
+		}
+	}
+	return false
+}
+
+// MakeRoom lets the next Add succeed.
+func (x *Index[T]) MakeRoom() {
+	if t := x.table.Load(); t == nil || !t.fits(t.used.Load()+1) {
+		x.rebuild(true)
+	}
+}
+
+// Put sets the value of a hash. v must not be nil. It must not run at the same time as Add.
 func (x *Index[T]) Put(hash uint64, v *T) {
-	if t := x.table.Load(); t == nil || 3*(x.used+1) > 2*len(t.slots) {
-		x.rebuild()
-	}
-	s, found := x.table.Load().find(hash)
-	if s.value.Swap(v) == nil {
-		x.live++
-	}
-	if !found {
-		s.hash.Store(hash | 1)
-		x.used++
+	if x.MakeRoom(); !x.Add(hash, v) {
+		s, _ := x.table.Load().find(hash)
+		s.value.Store(v)
 	}
 }
 
@@ -80,42 +125,52 @@ func (x *Index[T]) Delete(hash uint64) {
 	t := x.table.Load()
 	s, _ := t.find(hash)
 	s.value.Store(nil)
-	x.live--
-	switch {
-	case x.live == 0:
-		x.table.Store(nil)
-	case 16*x.live < len(t.slots):
-		x.rebuild()
+	if 16*t.live.Add(-1) < int64(len(t.slots)) {
+		x.rebuild(false)
 	}
 }
 
+// Clear removes all values. It must not run at the same time as Add.
+func (x *Index[T]) Clear() { x.table.Store(nil) }
+
 // All yields the values in no particular order. The loop body may replace or delete the current one.
 func (x *Index[T]) All(yield func(*T) bool) {
+	x.Entries(func(_ uint64, v *T) bool { return yield(v) })
+}
+
+// Entries is like All, but yields the hashes too.
+func (x *Index[T]) Entries(yield func(uint64, *T) bool) {
 	t := x.table.Load()
 	if t == nil {
 		return
 	}
 	for i := range t.slots {
-		if v := t.slots[i].value.Load(); v != nil && !yield(v) {
+		if v := t.slots[i].value.Load(); v != nil && !yield(t.slots[i].hash.Load(), v) {
 			return
 		}
 	}
 }
 
-// rebuild moves the values to a table that is at most half full.
-func (x *Index[T]) rebuild() {
-	size := max(2, 1+bits.Len(uint(x.live)))
-	next := &table[T]{slots: make([]slot[T], 1<<size), shift: 64 - size}
+// rebuild moves the values to a table that is at most half full. An empty one is made only if needed is set.
+func (x *Index[T]) rebuild(needed bool) {
 	if old := x.table.Load(); old != nil {
-		for i := range old.slots {
-			if v := old.slots[i].value.Load(); v != nil {
-				hash := old.slots[i].hash.Load()
-				s, _ := next.find(hash)
-				s.value.Store(v)
-				s.hash.Store(hash)
-			}
-		}
+		old.replaced.Store(true)
 	}
-	x.used = x.live
+	live := x.Len()
+	if live == 0 && !needed {
+		x.Clear()
+		return
+	}
+	size := max(2, 1+bits.Len(uint(live)))
+	next := &table[T]{slots: make([]slot[T], 1<<size), shift: 64 - size}
+	var moved int64
+	for hash, v := range x.Entries {
+		s, _ := next.find(hash)
+		s.value.Store(v)
+		s.hash.Store(hash)
+		moved++
+	}
+	next.live.Store(moved)
+	next.used.Store(moved)
 	x.table.Store(next)
 }

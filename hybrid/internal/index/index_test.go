@@ -7,8 +7,6 @@ import (
 	"testing"
 )
 
-// The hashes of these tests are even, because an index ignores the lowest bit.
-
 func TestAnIndexAgreesWithAMap(t *testing.T) {
 	var x Index[uint64]
 	want, rng := map[uint64]*uint64{}, rand.New(rand.NewPCG(1, 1))
@@ -80,4 +78,29 @@ func TestReadersFindTheirValuesWhileTheTableChanges(t *testing.T) {
 	}
 	done.Store(true)
 	wg.Wait()
+}
+
+func TestAddedValuesSurviveAConcurrentRebuild(t *testing.T) {
+	var x Index[uint64]
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	const adders = 8
+	for first := range uint64(adders) {
+		wg.Go(func() {
+			for i := range uint64(20_000) {
+				hash := i%50*adders + first
+				added := x.Add(hash, &hash)
+				mu.Lock()
+				if got := x.Get(hash); added && got != &hash {
+					t.Errorf("Get(%d) = %p after Add, want %p", hash, got, &hash)
+				}
+				x.Delete(hash)
+				x.MakeRoom()
+				mu.Unlock()
+			}
+		})
+	}
+	if wg.Wait(); x.Len() != 0 {
+		t.Errorf("Len() = %d, want 0", x.Len())
+	}
 }
