@@ -20,7 +20,7 @@ func TestALinkKeepsABoundedNumberOfPolicies(t *testing.T) {
 		policy := &owner.Policy{Limit: "api", Text: fmt.Sprint(i, "/s")}
 		l.addWanted(policy)
 		l.renew(&flight{policies: []*owner.Policy{policy}}, &syncReply{accepted: []bool{true}})
-		most = max(most, len(l.accepted))
+		most = max(most, l.accepted.Len())
 	}
 	expect.Equal(t, "accepted policies with 32 MiB and two links", most, 4096)
 	expect.Equal(t, "wanted policies", len(l.isWanted), maxWanted)

@@ -91,12 +91,12 @@ func (x *Index[T]) Add(hash uint64, v *T) bool {
 			return false
 		}
 		if found || s.hash.CompareAndSwap(0, stored(hash)) {
-			// Count the value first, so that rebuild either leaves room for it, or is noticed.
-			if t.live.Add(1); t.replaced.Load() || !s.value.CompareAndSwap(nil, v) {
-				t.live.Add(-1)
+			if !s.value.CompareAndSwap(nil, v) {
 				return false
 			}
-			return !t.replaced.Load()
+			t.live.Add(1)
+			//jatah:mutant add-notices-rebuild
+			return !t.replaced.Load() // last, so that either rebuild finds v, or this call notices the rebuild
 		}
 	}
 	return false
@@ -154,23 +154,30 @@ func (x *Index[T]) Entries(yield func(uint64, *T) bool) {
 // rebuild moves the values to a table that is at most half full. An empty one is made only if needed is set.
 func (x *Index[T]) rebuild(needed bool) {
 	if old := x.table.Load(); old != nil {
+		//jatah:mutant rebuild-announces-itself-first
 		old.replaced.Store(true)
 	}
-	live := x.Len()
-	if live == 0 && !needed {
+	// Collect the values before sizing the table, because concurrent calls of Add may still raise their number.
+	type entry struct {
+		hash  uint64
+		value *T
+	}
+	entries := make([]entry, 0, x.Len())
+	for hash, v := range x.Entries {
+		entries = append(entries, entry{hash, v})
+	}
+	if len(entries) == 0 && !needed {
 		x.Clear()
 		return
 	}
-	size := max(2, 1+bits.Len(uint(live)))
+	size := max(2, 1+bits.Len(uint(len(entries))))
 	next := &table[T]{slots: make([]slot[T], 1<<size), shift: 64 - size}
-	var moved int64
-	for hash, v := range x.Entries {
-		s, _ := next.find(hash)
-		s.value.Store(v)
-		s.hash.Store(hash)
-		moved++
+	for _, e := range entries {
+		s, _ := next.find(e.hash)
+		s.value.Store(e.value)
+		s.hash.Store(e.hash)
 	}
-	next.live.Store(moved)
-	next.used.Store(moved)
+	next.live.Store(int64(len(entries)))
+	next.used.Store(int64(len(entries)))
 	x.table.Store(next)
 }

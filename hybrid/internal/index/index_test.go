@@ -2,6 +2,7 @@ package index
 
 import (
 	"math/rand/v2"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -102,5 +103,38 @@ func TestAddedValuesSurviveAConcurrentRebuild(t *testing.T) {
 	}
 	if wg.Wait(); x.Len() != 0 {
 		t.Errorf("Len() = %d, want 0", x.Len())
+	}
+}
+
+// A large table takes long to rebuild, so that many calls of Add meet a rebuild that has passed their slot.
+func TestAnAddThatARebuildMissesFails(t *testing.T) {
+	var x Index[uint64]
+	const resident, adds = 20_000, 20_000
+	for hash := range uint64(resident) {
+		x.Put(hash+1, new(uint64))
+	}
+	var rebuilds atomic.Int64
+	var done atomic.Bool
+	var rebuilder sync.WaitGroup
+	rebuilder.Go(func() {
+		for ; !done.Load(); rebuilds.Add(1) {
+			x.rebuild(true)
+		}
+	})
+	var added []uint64
+	for hash := uint64(resident + 1); hash <= resident+adds; hash++ {
+		if x.Add(hash, new(uint64)) {
+			added = append(added, hash)
+		}
+		for seen := rebuilds.Load(); hash%500 == 0 && rebuilds.Load() == seen; { // spreads the calls over 40 rebuilds
+			runtime.Gosched()
+		}
+	}
+	done.Store(true)
+	rebuilder.Wait()
+	for _, hash := range added {
+		if x.Get(hash) == nil {
+			t.Fatalf("Add(%d) has succeeded, but the value is gone", hash)
+		}
 	}
 }
