@@ -91,10 +91,11 @@ func (x *Index[T]) Add(hash uint64, v *T) bool {
 			return false
 		}
 		if found || s.hash.CompareAndSwap(0, stored(hash)) {
+			t.live.Add(1) // first, or a Delete could make the count negative
 			if !s.value.CompareAndSwap(nil, v) {
+				t.live.Add(-1)
 				return false
 			}
-			t.live.Add(1)
 			//jatah:mutant add-notices-rebuild
 			return !t.replaced.Load() // last, so that either rebuild finds v, or this call notices the rebuild
 		}
@@ -125,7 +126,7 @@ func (x *Index[T]) Delete(hash uint64) {
 	t := x.table.Load()
 	s, _ := t.find(hash)
 	s.value.Store(nil)
-	if 16*t.live.Add(-1) < int64(len(t.slots)) {
+	if 8*t.live.Add(-1) < int64(len(t.slots)) {
 		x.rebuild(false)
 	}
 }
