@@ -24,12 +24,14 @@ func (h *Heap[E]) Swap(i, j int) {
 	all[j].SetIndex(j)
 }
 
+// Push is for heap.Push, which passes an E.
 func (h *Heap[E]) Push(x any) {
 	e, _ := x.(E)
 	e.SetIndex(len(*h))
 	*h = append(*h, e)
 }
 
+// Pop is for heap.Pop and heap.Remove.
 func (h *Heap[E]) Pop() any {
 	last := len(*h) - 1
 	e := (*h)[last]
