@@ -11,7 +11,7 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata: {name: hello-seed} # leads to a pod even while DNS remembers that hello-peers had none
+metadata: {name: hello-seed} # reaches a pod while DNS still caches an empty answer for hello-peers
 spec:
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: hello}
