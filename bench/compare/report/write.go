@@ -15,7 +15,7 @@ const endOfQuote = "<!-- end of numbers -->"
 
 // Page returns the results as Markdown.
 func (s Suite) Page(m Meta, set Set) string {
-	page := fmt.Sprintf("# Results of `%s` at commit %s\n\n- %s\n\n%s\n## All results\n\n%s\n",
+	page := fmt.Sprintf("# Results of %#q at commit %s\n\n- %s\n\n%s\n## All results\n\n%s\n",
 		s.Name, m.Commit, strings.Join(m.Facts, "\n- "), s.Summary.markdown(set), s.Doc)
 	if set.hasRounds() {
 		page += "\nA cell has the median and the range of the rounds.\n"
