@@ -8,7 +8,7 @@
 //   - limitdecode.Spec is the limit while a file or a request is read. It reports each mistake at its field.
 //   - [Spec] has the fields of jatah.Limit for the packages that cannot import the root, so Go converts between them.
 //   - [Compiled] is a valid Spec under one quota, with its defaults and its Meter, so a request computes neither.
-//   - hybrid.definition adds what only this node knows, such as the parent's Limiter.
+//   - limits.Definition adds what only this node knows, such as the parent's Limiter.
 //   - hybrid.KeyLimit is the quota of one key, for response headers. It is small enough for a front end's cache.
 //   - owner.Policy is the quota that a request carries, so an owner can decide for a limit that it has not defined.
 //   - bucket.Spec is only an algorithm with its numbers. Compiled to a bucket.Meter, it does the arithmetic.

@@ -60,8 +60,8 @@ func Addrs(n int) (addrs []string) {
 	return addrs
 }
 
-// StartFleet returns a settled cluster of servers, followed by instances that are instances if there are servers.
-// A round trip takes 1 ms, so a take has waited for the network if any time has passed.
+// StartFleet returns a settled cluster of servers, followed by application nodes. Those are instances if there are
+// servers, and otherwise peers. A round trip takes 1 ms, so a take has waited for the network if any time has passed.
 func StartFleet(tb testing.TB, seed uint64, servers, instances int, limits []jatah.Limit) *Cluster {
 	tb.Helper()
 	c := NewCluster(tb, seed)
