@@ -57,10 +57,9 @@ func (h *Handler) bansOf(ctx context.Context, key string) (active []activeBan) {
 }
 
 // covers reports whether the ban is on the key of an explanation, under its limit. The key's requests under other
-// limits may match other rules, and pass. A ban that names no limit belongs to one that has denied the key.
+// limits may match other rules, and pass.
 func (b *activeBan) covers(e *inspect.Explanation) bool {
-	underLimit := b.Limit == e.Limit || b.Limit == "" && e.Denials > 0
-	return underLimit && string(b.Key) == e.Key
+	return b.Limit == e.Limit && string(b.Key) == e.Key
 }
 
 // addBans puts the bans before all other sentences, because a rule denies a banned key whatever its limits say. active

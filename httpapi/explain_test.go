@@ -8,7 +8,6 @@ import (
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/httpapi/bodies"
-	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/testhttp"
 )
@@ -72,15 +71,4 @@ func TestABanCoversOnlyItsLimit(t *testing.T) {
 		}
 		expect.Equal(t, "verdicts", verdicts, map[string]string{"api": "denied", "other": "allowed"})
 	})
-}
-
-// The previous release does not say which limit a ban belongs to.
-func TestABanWithoutALimitCoversThoseThatHaveDenied(t *testing.T) {
-	all := inspect.Explanations{Explanations: []inspect.Explanation{
-		{Limit: "login", Key: "bob", Verdict: inspect.VerdictAllowed, Denials: 3, Text: []string{"passes"}},
-		{Limit: "other", Key: "bob", Verdict: inspect.VerdictAllowed, Text: []string{"passes"}},
-	}}
-	addBans(&all, []activeBan{{Rule: "login", Key: []byte("bob"), Left: time.Hour}})
-	expect.Has(t, "login", all.Explanations[0], expect.Values{"Verdict": inspect.VerdictDenied, "RetryAfter": time.Hour})
-	expect.Has(t, "other", all.Explanations[1], expect.Values{"Verdict": inspect.VerdictAllowed, "RetryAfter": 0})
 }

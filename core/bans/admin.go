@@ -50,7 +50,7 @@ type Item struct {
 	Denials  int           `json:"denials"`
 	Received bool          `json:"received,omitempty"`
 	DryRun   bool          `json:"dry_run,omitempty"`
-	Limit    string        `json:"limit,omitempty"` // whose key is banned; "": the node does not say
+	Limit    string        `json:"limit,omitempty"` // whose key is banned
 }
 
 // NormalizeWith sets a function that turns a key as an operator writes it into the key of the rules, such as an IPv6
