@@ -102,7 +102,7 @@ func (m *Machine) changeInstances() {
 	}
 	// Only the holder of a name can send under it, so a joiner replaces an earlier process of its node.
 	for _, e := range l.joiningInstances {
-		if _, taken := search(st.Members, e.Name); !taken && !st.lists(e) && !isGone(e) && m.understandsView(e) {
+		if _, taken := search(st.Members, e.Name); !taken && !st.lists(e) && !isGone(e) {
 			changes[e.Name] = e
 		}
 	}
