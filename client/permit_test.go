@@ -1,9 +1,13 @@
 package client_test
 
 import (
+	"bytes"
+	"context"
 	"io"
 	"net/http"
 	"runtime"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -69,5 +73,76 @@ func TestPermitsOfAProgramThatReliesOnExpiry(t *testing.T) {
 		for _, p := range []*client.Permit{timed, hung, passedOn} {
 			wantError(t, "a late release", p.Release(ctx), client.ErrPermit)
 		}
+	})
+}
+
+// afterAnOutage runs f with a job whose permit has expired while no node was reachable. before sees each later request.
+func afterAnOutage(t *testing.T, before func(body string), f func(*testing.T, *client.Limiter, *client.Permit)) {
+	synctest.Test(t, func(t *testing.T) {
+		healthy := api(node(t, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1, TTL: time.Minute}))
+		hosts := newNetwork(t)
+		stop := hosts.serve("n1", healthy)
+		jobs := hosts.client(client.Config{}, "n1").Limiter("jobs")
+		job, _ := jobs.Acquire(t.Context(), key("u"), 0)
+		defer job.Release(t.Context())
+		time.Sleep(19500 * time.Millisecond) // just before the first renewal
+		stop()
+		time.Sleep(45 * time.Second)
+		hosts.serve("n1", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body)
+			before(string(body))
+			r.Body = io.NopCloser(bytes.NewReader(body))
+			healthy.ServeHTTP(w, r)
+		}))
+		f(t, jobs, job)
+	})
+}
+
+func TestAJobCountsAgainAfterAnOutage(t *testing.T) {
+	afterAnOutage(t, func(string) {}, func(t *testing.T, jobs *client.Limiter, job *client.Permit) {
+		for _, wait := range []time.Duration{5 * time.Second, 5 * time.Minute} {
+			time.Sleep(wait)
+			_, d := jobs.Acquire(t.Context(), key("u"), time.Second)
+			expect.Equal(t, "another job is allowed", d.OK, false)
+		}
+		wantError(t, "Release", job.Release(t.Context()), nil)
+		time.Sleep(time.Minute)
+		expect.Equal(t, "held after the release", peek(t, jobs, key("u")).Held, 0)
+	})
+}
+
+func TestAJobCountsAgainOnceItsKeyHasRoom(t *testing.T) {
+	afterAnOutage(t, func(string) {}, func(t *testing.T, jobs *client.Limiter, job *client.Permit) {
+		other, d := jobs.Acquire(t.Context(), key("u"), 0)
+		expect.Equal(t, "a job that comes first is allowed", d.OK, true)
+		time.Sleep(time.Minute)
+		wantError(t, "its Release", other.Release(t.Context()), nil)
+		time.Sleep(2 * time.Second)
+		wantError(t, "Release of the first job", job.Release(t.Context()), nil)
+	})
+}
+
+func TestAReleaseAlsoEndsAReplacementThatIsOnItsWay(t *testing.T) {
+	var toRelease atomic.Pointer[client.Permit]
+	afterAnOutage(t, func(body string) {
+		if strings.Contains(body, `"permit"`) { // a renewal or a release
+			return
+		}
+		_ = toRelease.Swap(nil).Release(context.Background()) // ErrPermit, because the permit has expired
+	}, func(t *testing.T, jobs *client.Limiter, job *client.Permit) {
+		toRelease.Store(job)
+		time.Sleep(5 * time.Second)
+		expect.Equal(t, "the client has asked for a replacement", toRelease.Load() == nil, true)
+		expect.Equal(t, "held", peek(t, jobs, key("u")).Held, 0)
+	})
+}
+
+func TestAPermitThatWasReleasedByItsIDStaysReleased(t *testing.T) {
+	withJobs(t, func(t *testing.T, jobs *client.Limiter) {
+		p, _ := jobs.Acquire(t.Context(), key("u"), 0)
+		wantError(t, "a release by ID", jobs.Permit(key("u"), p.ID()).Release(t.Context()), nil)
+		time.Sleep(5 * time.Minute)
+		expect.Equal(t, "held", peek(t, jobs, key("u")).Held, 0)
+		wantError(t, "a late release", p.Release(t.Context()), client.ErrPermit)
 	})
 }
