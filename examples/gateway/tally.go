@@ -4,21 +4,17 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"fmt"
 )
 
 const bytesPerToken = 4 // roughly, for English text
 
-// A tally counts the tokens of one answer.
-type tally struct {
-	output   int64 // estimated from the text so far
-	reported int64 // the upstream's own total, with the prompt; 0 until it has sent one
-}
-
-// add counts one line of the answer.
-func (t *tally) add(line []byte) {
+// tally returns the cost of an answer after one more line. An answer costs the last usage that the upstream has
+// reported, or else the estimate of the prompt, plus the text since then.
+func tally(cost int64, line []byte) int64 {
 	var event struct {
 		Choices []struct {
-			Delta map[string]json.RawMessage `json:"delta"` // content, or a tool call
+			Delta map[string]any `json:"delta"` // content, or a tool call
 		} `json:"choices"`
 		Usage struct {
 			Prompt     int64 `json:"prompt_tokens"`
@@ -27,27 +23,18 @@ func (t *tally) add(line []byte) {
 		} `json:"usage"`
 	}
 	if json.Unmarshal(bytes.TrimPrefix(line, []byte("data:")), &event) != nil {
-		return // an empty line, a comment, or [DONE]
+		return cost // an empty line, a comment, or [DONE]
+	}
+	// Some providers send a usage of zero before the output. Others send no total.
+	if total := cmp.Or(event.Usage.Total, event.Usage.Prompt+event.Usage.Completion); total > 0 {
+		return total
 	}
 	for _, choice := range event.Choices {
-		size := 0
-		for _, part := range choice.Delta {
-			size += len(bytes.Trim(part, `"`))
+		for name, part := range choice.Delta {
+			if name != "role" && part != nil && part != "" {
+				cost += int64(max(1, len(fmt.Sprint(part))/bytesPerToken))
+			}
 		}
-		t.output += int64(max(1, size/bytesPerToken))
 	}
-	// Some providers send a usage of zero, or only that of the prompt, before the output. Others send no total.
-	if total := cmp.Or(event.Usage.Total, event.Usage.Prompt+event.Usage.Completion); total > 0 {
-		t.reported = total
-	} else if t.reported > 0 && len(event.Choices) > 0 {
-		t.reported = max(t.reported, t.output)
-	}
-}
-
-// cost returns the upstream's total. If there is output without a total, it returns unreported.
-func (t *tally) cost(unreported int64) int64 {
-	if t.reported == 0 && t.output > 0 {
-		return unreported
-	}
-	return t.reported
+	return cost
 }

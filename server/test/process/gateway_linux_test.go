@@ -24,10 +24,13 @@ const (
 	chatBudget    = 5000 // tokens a month of each customer
 	chatBytes     = 400
 	chatPrompt    = chatBytes / 4
-	chatMaxTokens = "1000"
+	chatMaxTokens = `"max_tokens":1000`
 	chatEstimate  = chatPrompt + 1000
 	wordEvent     = `data: {"choices":[{"delta":{"content":"word"}}],"usage":null}` + "\n\n"
 	partsEvent    = `data: {"choices":[],"usage":{"prompt_tokens":20,"completion_tokens":400}}` + "\n\n"
+	openingEvent  = `data: {"choices":[{"delta":{"role":"assistant","content":"","refusal":null}}]}` + "\n\n"
+	closingEvent  = `data: {"choices":[{"delta":null,"finish_reason":"stop"}]}` + "\n\n"
+	errorEvent    = `data: {"error":{"message":"busy"}}` + "\n\n"
 	doneEvent     = "data: [DONE]\n\n"
 )
 
@@ -44,7 +47,7 @@ func TestGatewayRecipes(t *testing.T) {
 	t.Run("Go", func(t *testing.T) {
 		t.Parallel()
 		gateway := buildProgram(t, "examples/gateway")
-		g := testGateway(t, chatEstimate, gateway)
+		g := testGateway(t, gateway)
 		g.run(t, "client hangs up", g.clientHangsUp)
 		g.run(t, "gateway is stopped", g.gatewayIsStopped)
 		g.start(t, 1)
@@ -63,7 +66,7 @@ func TestGatewayRecipes(t *testing.T) {
 		}
 		path := "PYTHONPATH=" + filepath.Join(source, "../../client/python")
 		program := filepath.Join(source, "gateway.py")
-		g := testGateway(t, chatPrompt+1, "env", path, "python3", "-B", program)
+		g := testGateway(t, "env", path, "python3", "-B", program)
 		g.run(t, "hang-up costs what was sent", g.hangUpEndsTheAnswer)
 		g.run(t, "hang-up during a fast answer", g.hangUpDuringAFastAnswer)
 		g.run(t, "gateway is stopped", g.stopFinishesTheAnswer)
@@ -73,8 +76,9 @@ func TestGatewayRecipes(t *testing.T) {
 	})
 }
 
-// testGateway runs the cases that both gateways share. unreported is the cost of one word without a report of usage.
-func testGateway(t *testing.T, unreported int64, command ...string) *testedGateway {
+// testGateway runs the cases that both gateways share.
+func testGateway(t *testing.T, command ...string) *testedGateway {
+	const unreported = chatPrompt + 1 // the cost of one word without a report of usage
 	g := newTestedGateway(t, command, patient)
 	g.start(t, 180)
 	for _, c := range []struct {
@@ -86,15 +90,18 @@ func testGateway(t *testing.T, unreported int64, command ...string) *testedGatew
 		{"usage below the estimate", wordEvent + usageEvent(70) + doneEvent, false, 70},
 		{"usage above the estimate", wordEvent + usageEvent(1500) + doneEvent, false, 1500},
 		{"usage equal to the estimate", wordEvent + usageEvent(chatEstimate) + doneEvent, false, chatEstimate},
-		{"error in the place of output", `data: {"error":{"message":"busy"}}` + "\n\n", false, 0},
+		{"error in the place of output", errorEvent, false, chatPrompt},
+		{"error after the opening event", openingEvent + errorEvent, false, chatPrompt},
+		{"a null delta before the usage", wordEvent + closingEvent + usageEvent(77) + doneEvent, false, 77},
+		{"a null delta after the usage", wordEvent + usageEvent(77) + closingEvent + doneEvent, false, 77},
 		{"an early usage of zero", usageEvent(0) + wordEvent + usageEvent(70) + doneEvent, false, 70},
 		{"break after an early usage of zero", usageEvent(0) + wordEvent, true, unreported},
-		{"break after the usage of the prompt", usageEvent(20) + strings.Repeat(wordEvent, 50), true, 50},
+		{"break after the usage of the prompt", usageEvent(1000) + strings.Repeat(wordEvent, 50), true, 1050},
 		{"a final usage of zero", wordEvent + usageEvent(0) + doneEvent, false, unreported},
 		{"usage without a total", wordEvent + partsEvent + doneEvent, false, 420},
 		{"usage without any number", wordEvent + `data: {"usage":{}}` + "\n\n" + doneEvent, false, unreported},
 		{"break without usage", wordEvent, true, unreported},
-		{"break after some usage", wordEvent + usageEvent(30) + wordEvent, true, 30},
+		{"break after some usage", wordEvent + usageEvent(30) + wordEvent, true, 31},
 	} {
 		g.run(t, c.name, func(t *testing.T) {
 			if c.breaks {
@@ -112,6 +119,7 @@ func testGateway(t *testing.T, unreported int64, command ...string) *testedGatew
 	g.run(t, "budget used up", g.budgetUsedUp)
 	g.run(t, "upstream reports negative usage", g.negativeUsage)
 	g.run(t, "hostile max_tokens", g.hostileMaxTokens)
+	g.run(t, "max_completion_tokens", g.maxCompletionTokens)
 	g.run(t, "concurrent calls", g.concurrentCalls)
 	g.run(t, "hang-up during the take", g.hangUpDuringTheTake)
 	g.run(t, "calls to nodes are refused", g.callsAreRefused)
@@ -179,13 +187,38 @@ func (g *testedGateway) budgetUsedUp(t *testing.T) {
 	g.wantSpent(t, cost)
 }
 
-// The refund of the second call must not take away the usage of the first.
+// A negative usage counts as none, or its refund would take away the usage of other calls.
 func (g *testedGateway) negativeUsage(t *testing.T) {
-	for _, usage := range []int{70, -5000} {
-		g.upstreamSends(usageEvent(usage))
-		g.wantAnswer(t, http.StatusOK, usageEvent(usage))
-		g.wantSpent(t, 70)
+	g.upstreamSends(usageEvent(-5000))
+	g.wantAnswer(t, http.StatusOK, usageEvent(-5000))
+	g.wantSpent(t, chatPrompt)
+}
+
+// Newer models reject max_tokens, so the gateway must pass on the name that the customer has sent.
+func (g *testedGateway) maxCompletionTokens(t *testing.T) {
+	const bound = `"max_completion_tokens":600`
+	estimated := make(chan struct{})
+	g.upstream(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		if chat := strings.ReplaceAll(string(body), " ", ""); !strings.Contains(chat, bound) ||
+			strings.Contains(chat, "max_tokens") {
+			t.Errorf("the upstream got %s, want only %s", body, bound)
+		}
+		sendEvents(w, wordEvent)
+		select {
+		case <-estimated:
+		case <-r.Context().Done():
+		}
+		sendEvents(w, partsEvent+doneEvent)
+	})
+	resp, err := g.send(t.Context(), bound)
+	if err != nil {
+		t.Fatal(err)
 	}
+	defer resp.Body.Close()
+	g.wantSpent(t, chatPrompt+600)
+	close(estimated)
+	g.wantSpent(t, 420)
 }
 
 // A max_tokens that is negative or overflows would lower the estimate, and a huge one would let a call cost anything.
@@ -195,12 +228,14 @@ func (g *testedGateway) hostileMaxTokens(t *testing.T) {
 		"-99", "-5000", "0", "4097", "9223372036854775807", "18446744073709551617", "1e30",
 		"1.5", `"9"`, "true", "null",
 	} {
-		resp, err := g.send(t.Context(), maxTokens)
-		if err != nil {
-			t.Fatal(err)
+		for _, name := range []string{`"max_tokens":`, `"max_completion_tokens":`} {
+			resp, err := g.send(t.Context(), name+maxTokens)
+			if err != nil {
+				t.Fatal(err)
+			}
+			resp.Body.Close()
+			expect.Equal(t, "status for "+name+maxTokens, resp.StatusCode, http.StatusBadRequest)
 		}
-		resp.Body.Close()
-		expect.Equal(t, "status for a max_tokens of "+maxTokens, resp.StatusCode, http.StatusBadRequest)
 	}
 	g.wantSpent(t, 0)
 }
@@ -301,13 +336,14 @@ func (g *testedGateway) gatewayIsStopped(t *testing.T) {
 
 func (g *testedGateway) endlessAnswer(t *testing.T) {
 	g.upstream(func(w http.ResponseWriter, r *http.Request) {
+		sendEvents(w, wordEvent)
 		for tick := time.Tick(20 * time.Millisecond); r.Context().Err() == nil; <-tick {
-			sendEvents(w, wordEvent)
+			sendEvents(w, ": still thinking\n\n")
 		}
 	})
 	// On a busy machine the second may end before the first word. Such a call costs no tokens.
 	wait(t, "a first word", func() bool { return g.hangUpAfterAWord(t) })
-	g.wantSpent(t, chatEstimate)
+	g.wantSpent(t, chatPrompt+1)
 }
 
 // The estimate counts while the answer streams, although the handler has long returned.

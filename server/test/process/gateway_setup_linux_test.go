@@ -71,7 +71,7 @@ func newTestedGateway(t *testing.T, command []string, flags ...string) *testedGa
 	g.nodes = startCluster(t, 3, append(flags, "--config", g.writeConfig(t))...)
 	g.node = g.nodes[0].client()
 	customers := map[string]any{}
-	for i := range 40 {
+	for i := range 50 {
 		name := fmt.Sprint("customer", i)
 		customers[name] = map[string]any{"name": name, "monthly_tokens": chatBudget}
 		g.unused = append(g.unused, name)
@@ -94,6 +94,7 @@ func newTestedGateway(t *testing.T, command []string, flags ...string) *testedGa
 		if !bytes.Contains(body, []byte("include_usage")) || r.Header.Get("Authorization") != "Bearer sesame" {
 			t.Errorf("the upstream got %s with %v", body, r.Header)
 		}
+		r.Body = io.NopCloser(bytes.NewReader(body))
 		g.mu.Lock()
 		answer := g.answer
 		g.mu.Unlock()
@@ -221,9 +222,9 @@ func (g *testedGateway) proxy(w http.ResponseWriter, r *http.Request, node strin
 	io.Copy(w, resp.Body)
 }
 
-// send sends a request with a prompt of chatPrompt tokens. maxTokens is JSON.
-func (g *testedGateway) send(ctx context.Context, maxTokens string) (*http.Response, error) {
-	chat := `{"model":"m","messages":[{"role":"user","content":"hi"}],"max_tokens":` + maxTokens + "}"
+// send sends a request with a prompt of chatPrompt tokens. bound is the member of JSON that limits the output.
+func (g *testedGateway) send(ctx context.Context, bound string) (*http.Response, error) {
+	chat := `{"model":"m","messages":[{"role":"user","content":"hi"}],` + bound + "}"
 	body := strings.NewReader(fmt.Sprintf("%-*s", chatBytes, chat))
 	req, _ := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+g.addr+"/v1/chat/completions", body)
 	req.Header.Set("Authorization", "Bearer "+g.customer)
