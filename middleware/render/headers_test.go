@@ -44,6 +44,8 @@ func show(head http.Header, names ...string) string {
 
 func TestSeveralLimitsShareTheFields(t *testing.T) {
 	burst, daily := window("burst", 100, time.Minute), window("daily", 1000, 24*time.Hour)
+	permits := FixedOf(&hybrid.KeyLimit{Capacity: 5, Spec: spec.Spec{Name: "jobs", Algorithm: spec.Concurrency, Max: 5}})
+	legacy := limitheaders.Options{OmitRateLimit: true, OmitXRateLimit: true, Legacy: true}
 	for _, row := range []struct {
 		o     limitheaders.Options
 		retry time.Duration
@@ -65,6 +67,11 @@ func TestSeveralLimitsShareTheFields(t *testing.T) {
 		{limitheaders.Options{}, 0,
 			[]Item{{burst, left(7, time.Second)}, {burst, left(3, 2*time.Second)}, {burst, left(3, 3*time.Second)}},
 			`"burst";r=3;t=3 | "burst";q=100;w=60 | 100 3 3 |  | `},
+		{legacy, 0, []Item{{burst, left(99, time.Second)}, {daily, left(9, time.Hour)}},
+			` | 100;w=60, 1000;w=86400 |  | 1000 9 3600 | `},
+		{legacy, 0, []Item{{permits, left(4, 0)}, {window(`a,";q=1;w=`, 7, time.Minute), left(3, time.Second)}},
+			` | 7;w=60 |  | 7 3 1 | `},
+		{legacy, 0, []Item{{permits, left(4, bucket.Never)}}, ` |  |  | 5 4 | `},
 		{limitheaders.Options{}, 0, nil, ` |  |  |  | `},
 	} {
 		head := http.Header{}

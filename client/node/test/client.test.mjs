@@ -270,6 +270,14 @@ test("of two empty limits, the later reset wins", () => {
   }
 });
 
+test("a legacy policy gives way to the application's", () => {
+  for (const own of [undefined, "3;w=1"]) {
+    const out = new Headers(own && { "RateLimit-Policy": own });
+    setHeaders({ headers: { "RateLimit-Policy": "30;w=10" } }, false, out);
+    assert.equal(out.get("RateLimit-Policy"), own ?? "30;w=10");
+  }
+});
+
 test("a member in draft 12 is compared too", () => {
   const ours = '"api";r=5;t=9';
   for (const [theirs, wins] of [['"api";a=2;w=1', true], ['"api";a=5;w=60', true], ['"api";a=5;w=1', false]]) {

@@ -19,9 +19,12 @@ def merge(ours: Mapping[str, str], theirs: Headers) -> Headers:
     """Return the headers of the application's response together with ours, whose names are in lower case.
 
     The lists RateLimit and RateLimit-Policy get the members of both. For members of the same name, and for headers with
-    a single value, the limit with less left wins, and then the one with the longer wait.
+    a single value, the limit with less left wins, and then the one with the longer wait. A legacy policy such as
+    30;w=10 has no names to merge by, so it gives way to any policy that the response has.
     """
     present = {name.lower(): value for name, value in theirs}
+    if "ratelimit-policy" in present and not NAME.match(ours.get("ratelimit-policy", "")):
+        ours = {name: value for name, value in ours.items() if name != "ratelimit-policy"}
     if present.keys().isdisjoint(ours):
         return [*theirs, *ours.items()]
     added = dict(ours)

@@ -74,6 +74,11 @@ class MiddlewareTest(unittest.TestCase):
         for ours, theirs in (wide, tight), (tight, wide):
             self.assertCountEqual(_headers.merge(ours, [*theirs.items()]), tight.items())
 
+    def test_a_legacy_policy_gives_way_to_the_applications(self):
+        ours = {"ratelimit-policy": "30;w=10"}
+        self.assertEqual(_headers.merge(ours, []), [*ours.items()])
+        self.assertEqual(_headers.merge(ours, [("RateLimit-Policy", "3;w=1")]), [("RateLimit-Policy", "3;w=1")])
+
     def test_a_member_in_draft_12_is_compared_too(self):
         ours = '"api";r=5;t=9'
         for theirs, wins in ('"api";a=2;w=1', True), ('"api";a=5;w=60', True), ('"api";a=5;w=1', False):

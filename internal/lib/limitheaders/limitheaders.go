@@ -5,6 +5,7 @@ package limitheaders
 import (
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/jatah-io/jatah/internal/lib/web"
 )
@@ -13,7 +14,7 @@ import (
 type Options struct {
 	OmitRateLimit  bool // RateLimit and RateLimit-Policy
 	OmitXRateLimit bool // X-RateLimit-Limit, -Remaining, -Reset
-	Legacy         bool // with RateLimit-Limit, -Remaining, -Reset
+	Legacy         bool // with RateLimit-Limit, -Remaining, -Reset; under OmitRateLimit, also the legacy policy
 	ResetEpoch     bool // resets are Unix times in seconds, not seconds from now
 }
 
@@ -64,6 +65,19 @@ func (v *Values) put(head http.Header, names *[Num - Limit]string) {
 			head[name] = v[at : at+1 : at+1]
 		}
 	}
+}
+
+// AppendLegacyPolicy appends a list of RateLimit-Policy in its older form, in which "api";q=30;w=10 is 30;w=10. That
+// form requires a window, so a member without one is left out.
+func AppendLegacyPolicy(b []byte, policy string) []byte {
+	separator := ""
+	for name, member := range members(policy) {
+		if quota := strings.TrimPrefix(member[len(name):], ";q="); strings.Contains(quota, ";w=") {
+			b = append(append(b, separator...), quota...)
+			separator = ", "
+		}
+	}
+	return b
 }
 
 // These are the names as their specifications spell them. JSON, unlike HTTP, compares names by case.

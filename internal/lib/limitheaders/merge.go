@@ -10,7 +10,8 @@ import (
 
 // Merge adds the fields to a response that an outer limiter may have filled. It appends to the lists RateLimit and
 // RateLimit-Policy. For equal names, and in the single-value fields, the limit with less left wins. It replaces
-// Retry-After, because only the last limiter denies.
+// Retry-After, because only the last limiter denies. A legacy policy has no names to merge by, so it gives way to any
+// policy that the response has.
 func (v *Values) Merge(head http.Header, o Options) {
 	hasLists := head[Names[RateLimit]] != nil || head[Names[Policy]] != nil
 	hasRemaining := head[XNames[Remaining-Limit]] != nil || head[LegacyNames[Remaining-Limit]] != nil
@@ -28,7 +29,9 @@ func (v *Values) Merge(head http.Header, o Options) {
 		other.Legacy = rest.clearIfTighter(head, &LegacyNames)
 	}
 	rest.Put(head, other)
-	mergeLists(head, v[RateLimit], v[Policy])
+	if legacy := quoted(v[Policy]) == ""; !legacy || head[Names[Policy]] == nil {
+		mergeLists(head, v[RateLimit], v[Policy])
+	}
 }
 
 // clearIfTighter deletes the named fields if v is tighter than they say. It reports whether it has done so.

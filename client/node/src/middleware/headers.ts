@@ -52,6 +52,9 @@ function merge(headers: HeaderValues, out: ResponseHeaders): HeaderValues {
     }
   }
 
+  // A legacy policy such as 30;w=10 has no names to merge by, so it gives way to any policy that the response has.
+  if (out.get("ratelimit-policy") && !QUOTED_NAME.test(ours["ratelimit-policy"] ?? "")) delete ours["ratelimit-policy"];
+
   // One limit may be stacked with two keys. It is listed once, for the key that has less left.
   const replaced = new Set<string>();
   const mergeList = (field: string, replaces: (name: string, member: string, theirs: string) => boolean) => {
