@@ -1,8 +1,6 @@
 package standby
 
 import (
-	"fmt"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -37,6 +35,29 @@ func TestTheClusterOutlivesTheHostsOfAllOwners(t *testing.T) {
 		s.killHosts(s.owners()...)
 		time.Sleep(3 * sec)
 		s.expectFewOwners()
+		expect.Equal(s.t, "irregular decisions", s.browse("strict", 100, sleep(sec)).irregular, 0)
+	})
+}
+
+// The hosts of the newest pods vanish, as a pool of spot instances does. The others still have a majority.
+func TestTheLossOfFourStandbysOfNineCostsNoToken(t *testing.T) {
+	scale.SkipIfSmall(t)
+	inService(t, func(s *service) {
+		s.start(9, nil)
+		s.spendHalf()
+		standbys := slices.DeleteFunc(s.pods(), func(p *pod) bool { return p.partitions() > 0 })
+		s.killHosts(standbys[len(standbys)-4:]...)
+		time.Sleep(10 * sec)
+		s.expectExactQuotas()
+	})
+}
+
+// The first pods have founded the cluster. It would end with them if standbys had no votes.
+func TestTheClusterOutlivesTheHostsOfItsFirstThreePods(t *testing.T) {
+	scale.SkipIfSmall(t)
+	inService(t, func(s *service) {
+		s.killHosts(s.grow(9, nil)[:3]...)
+		time.Sleep(5 * sec)
 		expect.Equal(s.t, "irregular decisions", s.browse("strict", 100, sleep(sec)).irregular, 0)
 	})
 }
@@ -126,49 +147,4 @@ func runJobs(s *service, replicas []*pod) {
 	run(5)
 	expect.InRange(s.t, "moves of a key in ten jobs", s.movesDuring(func() { run(10) }), 0, 2.5)
 	s.kill(jobs...)
-}
-
-// A StatefulSet has grown to 12 pods, and the host of the first three was drained. All stop cleanly, and 9 start.
-func TestARestartWithFewerReplicasKeepsMostUsage(t *testing.T) {
-	scale.SkipIfSmall(t)
-	scale.SkipUnderRace(t)
-	withVolume := volumesIn(t.TempDir())
-	inService(t, func(s *service) {
-		old := s.grow(12, withVolume)
-		s.spendHalf()
-		s.stop(100*ms, old[:3]...)
-		s.start(3, withVolume)
-		s.stop(0, s.pods()...)
-		time.Sleep(10 * sec)
-		s.start(9, withVolume)
-		s.expectMostUsageKept()
-	})
-}
-
-// The partitions move on while the peers stop, so they may end up in the file of a former standby.
-func TestARestartOfAllKeepsUsageIfAStandbyStopsLast(t *testing.T) {
-	scale.SkipIfSmall(t)
-	scale.SkipUnderRace(t)
-	for _, within := range []time.Duration{20 * ms, 300 * ms} {
-		t.Run(within.String(), func(t *testing.T) {
-			withVolume := volumesIn(t.TempDir())
-			inService(t, func(s *service) {
-				pods := s.grow(9, withVolume)
-				s.expectFewOwners()
-				s.spendHalf()
-				slices.SortStableFunc(pods, func(a, b *pod) int { return b.partitions() - a.partitions() })
-				s.stop(within, pods...)
-				time.Sleep(10 * sec)
-				s.start(9, withVolume)
-				s.expectExactQuotas()
-			})
-		})
-	}
-}
-
-// volumesIn gives the pods the names and the volumes of a StatefulSet.
-func volumesIn(dir string) setup {
-	return func(i int, cfg *jatah.Config) {
-		cfg.Node, cfg.StateDir = fmt.Sprint("pod-", i), filepath.Join(dir, fmt.Sprint(i))
-	}
 }

@@ -127,11 +127,10 @@ func (s *service) expectExactQuotas() {
 	}
 }
 
-// expectMostUsageKept allows for what a cluster of equal owners loses when several of them die together.
-func (s *service) expectMostUsageKept() {
+// lostQuotas returns how many customers have lost usage.
+func (s *service) lostQuotas() (lost int) {
 	s.t.Helper()
 	daily, _ := s.pods()[0].Lookup("daily")
-	lost := 0
 	for c, admitted := range s.admitted {
 		state, err := daily.Peek(s.t.Context(), fmt.Sprint(c))
 		if err != nil {
@@ -141,7 +140,13 @@ func (s *service) expectMostUsageKept() {
 			lost++
 		}
 	}
-	if lost > customers/8 {
+	return lost
+}
+
+// expectMostUsageKept allows for what a cluster of equal owners loses when several of them die together.
+func (s *service) expectMostUsageKept() {
+	s.t.Helper()
+	if lost := s.lostQuotas(); lost > customers/8 {
 		s.t.Errorf("%d of %d customers have lost usage, want at most an eighth", lost, customers)
 	}
 }
