@@ -63,7 +63,7 @@ type Cluster struct {
 	// learns its limits from them. It excludes bind, advertise, join and state_dir.
 	Servers []string `yaml:"servers" flag:"servers" format:"join" want:"addresses of servers, such as jatah:7946"`
 	// The zone or rack of this node. The backup of a key is in another zone than its owner.
-	Zone string `yaml:"zone" flag:"zone" format:"short_name" want:"the zone or rack of this node, such as eu-west-1a"`
+	Zone string `yaml:"zone" flag:"zone" format:"zone" want:"the zone or rack of this node, such as eu-west-1a"`
 	// A secret from "jatah secret new", or a list of up to 8. The first encrypts, and all decrypt.
 	Secret keyring `yaml:"secret,single,secret" want:"secrets, each 16, 24 or 32 bytes in base64"`
 	// A file with up to 8 secrets, one a line.
@@ -122,6 +122,7 @@ func Formats() map[string]decode.Format {
 	return map[string]decode.Format{
 		"listen":     {Check: CheckListen},
 		"short_name": {Check: checkName(64)},
+		"zone":       {Check: checkName(core.MaxZone)},
 		"node":       {Check: checkName(128), Want: "a name that no other node of the cluster has, such as n1"},
 		"state_dir":  {Check: checkStateDir, Want: "a directory that keeps usage, such as /var/lib/jatah, or none"},
 		"max_keys":   {Want: "the maximum number of keys that this node owns, such as 1000000"},

@@ -34,5 +34,7 @@ spec:
             - {name: JATAH_CLUSTER_JOIN, value: "hello-peers,hello-seed"}
             - {name: JATAH_CLUSTER_SECRET, valueFrom: {secretKeyRef: {name: jatah, key: secret}}}
             - {name: JATAH_TRUSTED_PROXIES, value: ""} # Fill this in, or the pods do not start.
+            # With the machine as the zone, the two copies of a counter are on different machines.
+            - {name: JATAH_CLUSTER_ZONE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
           readinessProbe: {httpGet: {path: /readyz, port: 8090}, periodSeconds: 2}
           lifecycle: {preStop: {sleep: {seconds: 5}}} # This leaves 20 seconds to drain, and 5 for node.Close.
