@@ -36,7 +36,7 @@ type General struct {
 	// The maximum number of keys that this node owns. The default is 1200000, or no bound with max_memory.
 	MaxKeys int `yaml:"max_keys" flag:"max-keys" min:"1" max:"2147483647" format:"max_keys"`
 	// The maximum memory for keys, such as 512MiB. It must be at least 8MiB. The default is 448MiB, or more with a
-	// higher max_keys.
+	// higher max_keys. Without max_keys, it shrinks to fit a container below 710MiB.
 	MaxMemory memory `yaml:"max_memory" flag:"max-memory" want:"the maximum memory for keys, such as 512MiB"`
 	// The decision for a new key when the node is full. The default is deny.
 	Overflow string `yaml:"overflow" flag:"overflow" enum:"deny,allow" format:"overflow"`

@@ -99,7 +99,7 @@ func TestTheDefaultBoundsOnlyKeys(t *testing.T) {
 		{0, 64 << 20, math.MaxInt64, 64 << 20},
 	} {
 		want := budget.Usage{Keys: c.wantKeys, Bytes: c.wantBytes}
-		if got := budget.Configured(c.keys, c.bytes).Bound(); got != want {
+		if got := budget.Configured(c.keys, c.bytes, 0).Bound(); got != want {
 			t.Errorf("Configured(%d, %d) has the bound %v, want %v", c.keys, c.bytes, got, want)
 		}
 	}
@@ -107,7 +107,24 @@ func TestTheDefaultBoundsOnlyKeys(t *testing.T) {
 		return [...]int64{b.ChosenBytes(), b.ForInline(), b.ForQuotas(), b.ForDenials(), b.ForPublished(),
 			b.ForOverrides(), b.ForTop()}
 	}
-	if got, want := features(budget.Configured(0, 0)), features(budget.New(0, 0)); got != want {
+	if got, want := features(budget.Configured(0, 0, 710<<20)), features(budget.New(0, 0)); got != want {
 		t.Errorf("the default gives other features %v, want %v, as without a bound", got, want)
+	}
+}
+
+func TestTheDefaultFitsTheContainer(t *testing.T) {
+	for _, c := range []struct{ keys, setting, container, want int64 }{ // MiB
+		{0, 0, 16, 8}, {0, 0, 64, 21}, {0, 0, 128, 42}, {0, 0, 256, 85}, {0, 0, 512, 289},
+		{0, 0, 710, 448}, {0, 0, math.MaxInt64 >> 20, 448},
+		{0, 100, 128, 100}, {1000, 0, 128, 448}, {2_400_000, 0, 1024, 896}, // a setting wins
+	} {
+		b := budget.Configured(c.keys, c.setting<<20, c.container<<20)
+		wantLowered := c.setting == 0 && c.want < 448
+		if b.MaxBytes()>>20 != c.want || b.Lowered() != wantLowered {
+			t.Errorf("%+v: the bound is %d MiB, and Lowered is %t", c, b.MaxBytes()>>20, b.Lowered())
+		}
+		if caches := b.ForInline() + b.ForQuotas() + b.ForDenials(); wantLowered && caches >= b.MaxBytes()/8*7 {
+			t.Errorf("%+v: the caches may take %d MiB, which leaves no room for keys", c, caches>>20)
+		}
 	}
 }

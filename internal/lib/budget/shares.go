@@ -10,11 +10,19 @@ func (b *Budget) share(n int64) int64 {
 	return b.chosenBytes / n
 }
 
+// fitted returns bytes, but at most 1/n of a lowered bound. It is for data that could otherwise fill such a bound.
+func (b *Budget) fitted(bytes, n int64) int64 {
+	if b.lowered {
+		return min(bytes, b.maxBytes/n)
+	}
+	return bytes
+}
+
 // ForInline returns the bytes that the limits of recent requests may take.
-func (b *Budget) ForInline() int64 { return b.share(8) }
+func (b *Budget) ForInline() int64 { return b.fitted(b.share(8), 2) }
 
 // ForQuotas returns the bytes that the cached quotas of recent requests may take.
-func (b *Budget) ForQuotas() int64 { return b.share(8) }
+func (b *Budget) ForQuotas() int64 { return b.fitted(b.share(8), 4) }
 
 // FitsBalance reports whether the fallback may track the balance of another key. Balances are only hints and are
 // retained until their keys refill, so they must leave most of the budget to the records.
@@ -43,7 +51,7 @@ func (b *Budget) FitsBacklog() bool {
 }
 
 // ForDenials returns the bytes that the part Denials may take, even if the budget is full.
-func (b *Budget) ForDenials() int64 { return min(b.share(64), 32<<20) }
+func (b *Budget) ForDenials() int64 { return b.fitted(min(b.share(64), 32<<20), 14) }
 
 // ForListing returns the bytes of the names that a listing of keys may keep for its next pages.
 func (b *Budget) ForListing() int64 { return min(b.share(32), 16<<20) }
