@@ -15,6 +15,7 @@ func TestGoldenOfAHeartbeat(t *testing.T) {
 		"heartbeat-moves-bulk": {Process: 1, Sent: 2, MovesBulk: true},
 		"heartbeat-farthest":   {Process: 1, Sent: 2, Farthest: 5},
 		"heartbeat-cpu-period": {Process: 1, Sent: 2, CPUPeriod: 6},
+		"heartbeat-retention":  {Process: 1, Sent: 2, Retention: 7},
 	} {
 		golden.Both(t, name, sample.encode(), sample, func(b []byte) (got heartbeat, err error) {
 			err = wire.Unmarshal(b[1:], &got) // after the kind

@@ -65,5 +65,12 @@ func (a *AtomicDuration) Load() time.Duration { return time.Duration(a.v.Load())
 // Store sets the value.
 func (a *AtomicDuration) Store(d time.Duration) { a.v.Store(int64(d)) }
 
+// Raise sets the value to d if that is more.
+func (a *AtomicDuration) Raise(d time.Duration) {
+	for old := a.v.Load(); old < int64(d); old = a.v.Load() {
+		a.v.CompareAndSwap(old, int64(d))
+	}
+}
+
 // Add adds d to the value.
 func (a *AtomicDuration) Add(d time.Duration) { a.v.Add(int64(d)) }
