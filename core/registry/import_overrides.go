@@ -29,7 +29,7 @@ func (r *Registry) ImportOverrides(
 	ctx context.Context, limit string, overrides []spec.Override, options ImportOptions,
 ) ([]Imported, error) {
 	results := make([]Imported, len(overrides))
-	for i, err := range r.inspector.UnmatchedBlocks(ctx, limit, overrides, true) {
+	for i, err := range r.inspector.UnmatchedBlocks(ctx, limit, overrides) {
 		results[i].Err = err
 	}
 	var changed []spec.Override

@@ -20,18 +20,17 @@ const widthsTopic = "jatah.widths"
 // UnmatchedBlocks yields the index and a [*spec.OverrideError] for each block that can match no key of the rules that
 // use a limit, and for each new override of a credential that the rules hash. It asks the other nodes, because an
 // operator calls a server, and the rules may be those of its instances. A key that is in use is accepted in any case,
-// since callers can use a limit beside its rules. No key is taken for a credential if its override is Plain, or in an
-// import, because a restored cluster has no keys in use yet.
-func (x *Explainer) UnmatchedBlocks(
-	ctx context.Context, limit string, all []spec.Override, isImport bool,
-) iter.Seq2[int, error] {
+// since callers can use a limit beside its rules. So is that of a Plain override, which vouches for a key that is idle,
+// as all keys are during a restore.
+func (x *Explainer) UnmatchedBlocks(ctx context.Context, limit string, all []spec.Override) iter.Seq2[int, error] {
 	return func(yield func(int, error) bool) {
 		rules := x.parts.KeyForms.Of(limit)
 		missesAddress := func(o spec.Override) bool {
-			return o.Block && cidr.Parse(o.Key).IsValid() && (!rules.HasWidths || whyUnmatched(rules.Widths, o.Key) != "")
+			blocksAddress := o.Block && cidr.Parse(o.Key).IsValid()
+			return !o.Plain && blocksAddress && (!rules.HasWidths || whyUnmatched(rules.Widths, o.Key) != "")
 		}
 		missesDigest := func(o spec.Override) bool {
-			return !isImport && !o.Plain && !rules.Plain && x.isNewUnhashedKey(limit, o)
+			return !o.Plain && !rules.Plain && x.isNewUnhashedKey(limit, o)
 		}
 		if !slices.ContainsFunc(all, missesAddress) && !slices.ContainsFunc(all, missesDigest) {
 			return // the rules of other nodes can only add keys
@@ -46,7 +45,7 @@ func (x *Explainer) UnmatchedBlocks(
 			case rules.Hashed && missesDigest(o): // the key is probably a credential, so the error must not repeat it
 				reason = fmt.Sprintf("this key cannot match, because the rules of %q hash their keys; "+
 					"give its SHA-256 digest in hexadecimal, or add --hash to `jatah block` or `jatah override`; "+
-					"if your own calls use this key unhashed, set the override's field plain, or add --plain", limit)
+					"if your own calls use this key unhashed, add --plain there, or set the column or field plain to true", limit)
 			}
 			if reason != "" && !x.probe(ctx, limit, o.Key).InUse && !yield(i, spec.BadOverrideKey(reason)) {
 				return

@@ -44,9 +44,9 @@ type overrideEntry struct {
 	Until      string   `yaml:"until,digits" want:"a time such as 2027-01-01T00:00:00Z"`
 	For        string   `yaml:"for" want:"a duration such as 24h, or window"`
 	Note       string   `yaml:"note"`
-	Plain      bool     `yaml:"plain"` // an import accepts plain keys anyway
+	Plain      bool     `yaml:"plain"`
 
-	// These are in the lists of this or earlier versions. Only At has an effect: see keepBursts.
+	// These are in the lists of this or earlier versions. Only At has an effect: it marks a listed entry.
 	By         string    `yaml:"by"`
 	At         time.Time `yaml:"at" want:"a time such as 2027-01-01T00:00:00Z"`
 	Unused     string    `yaml:"unused"`
@@ -125,10 +125,12 @@ func readEntry(cur decode.Cursor) *client.Override {
 	if e.Until != "" && (err != nil || !hasZone) {
 		cur.Field("until").Report("is %q, want a time with a zone, such as 2027-01-01T00:00:00Z", userinput.Shorten(e.Until))
 	}
+	// A listed entry is restored as it is: a node has accepted its key, but a restored cluster has no keys in use yet.
+	plain := e.Plain || !e.At.IsZero()
 	return &client.Override{Limit: e.Limit, Plan: e.Plan, Block: e.Block, Until: until, For: e.For, Note: e.Note,
 		Key: asListed(e.Key, false), Prefix: asListed(e.Prefix, cur.Field("prefix").Shape == decode.Sequence),
 		Quota: client.Quota{Rate: e.Rate, Rates: e.Rates, Burst: e.Burst, Max: e.Max, Guaranteed: e.Guaranteed},
-		At:    e.At}
+		At:    e.At, Plain: plain}
 }
 
 // asListed returns a key or a prefix as it is read from the node's list, so that the two can be compared.
@@ -184,6 +186,8 @@ func parseOverrideRow(t *table, row sheet.Row) (_ *client.Override, err error) {
 			o.Max, err = t.readSigned(text)
 		case column == "until":
 			o.Until, err = t.readTime(text)
+		case column == "plain": // any other text counts as false, and the node says so where that matters
+			o.Plain, _ = strconv.ParseBool(text)
 		case column == "block":
 			if o.Block, err = strconv.ParseBool(text); err != nil {
 				err = errors.New("want true or false")

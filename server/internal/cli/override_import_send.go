@@ -87,14 +87,6 @@ func (im *overrideImport) callBatch(ctx context.Context, batch []json.RawMessage
 // sendOne sets an override with a call of its own, and counts it.
 func (im *overrideImport) sendOne(ctx context.Context, o *client.Override) error {
 	set, r, err := im.node.putOverride(ctx, o)
-	if r.Status == http.StatusBadRequest {
-		// Unlike a batch, a single call accepts a plain key only with that field. An older node rejects the field, so
-		// it is not in the first attempt, and the first reason for a rejection stands.
-		o.Plain = true
-		if again, answer, errAgain := im.node.putOverride(ctx, o); answer.Status != http.StatusBadRequest {
-			set, r, err = again, answer, errAgain
-		}
-	}
 	switch {
 	case r.Status == http.StatusBadRequest, r.Status == http.StatusNotFound:
 		im.count(o, outcome{result: bodies.Rejected, reason: errtext.Message(err)})
