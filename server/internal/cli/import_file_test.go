@@ -227,12 +227,15 @@ func TestOverrideImportReadsARateAsItReadsABurst(t *testing.T) {
 		{";", "1.1250/min", "1.1250/min"},
 		{",", "2.500/s", "2.500/s"},
 		{",", "3/1.500s", "3/1.500s"},
-		{",", "30r/m", "30r/m"},
+		{",", "30r/m", "30/m"},
+		{",", "2.500r/s", "2.500r/s"},
 		{",", "unlimited", "unlimited"}, // the node rejects it, and imports the other rows
 		{";", "20.000/month", ambiguous},
 		{",", "20.000/month", ambiguous},
 		{",", "2.500/month", ambiguous},
 		{",", "2.000/s", ambiguous},
+		{",", "6.000r/m", ambiguous},
+		{";", "2.500r/s", ambiguous},
 		{";", "2.500/s", ambiguous},
 		{"\t", "20,000/month", ambiguous},
 		{";", "10/s+20.000 / month", ambiguous},
@@ -246,6 +249,24 @@ func TestOverrideImportReadsARateAsItReadsABurst(t *testing.T) {
 		want := fmt.Sprintf(":2: rate is %q, which may be thousands or a fraction: write thousands as in", c.cell)
 		if c.want != ambiguous || !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%q: got the error %v, want %s", text, err, c.want)
+		}
+	}
+}
+
+func TestOverrideImportRejectsAnAmbiguousRateInJSON(t *testing.T) {
+	for _, field := range []string{`"rate": %q`, `"rates": ["1/ms", %q]`, `"guaranteed": %q`} {
+		for rate, ambiguous := range map[string]bool{
+			"20.000/month": true, "6.000r/m": true, "2.000/s": true,
+			"20000/month": false, "2.500/s": false, "2.5/min": false, "0.125/min": false, "1,500/s": false,
+		} {
+			text := `[{"limit": "api", "key": "acme", ` + fmt.Sprintf(field, rate) + "}]"
+			all, err := overridesIn(t, text)
+			switch want := fmt.Sprintf("is %q, which may be thousands or a fraction", rate); {
+			case ambiguous != strings.Contains(fmt.Sprint(err), want), !ambiguous && err != nil:
+				t.Errorf("%s: got the error %v, want ambiguous: %v", text, err, ambiguous)
+			case !ambiguous && !strings.Contains(quotaOf(all[0]), rate):
+				t.Errorf("%s: got %s, want the rate as written", text, quotaOf(all[0]))
+			}
 		}
 	}
 }

@@ -35,11 +35,11 @@ type overrideEntry struct {
 	Key        []string `yaml:"key,single,digits" want:"texts"`
 	Prefix     []string `yaml:"prefix,single,digits" want:"texts"`
 	Plan       string   `yaml:"plan"`
-	Rate       string   `yaml:"rate" want:"a rate such as 100/min"`
-	Rates      []string `yaml:"rates" want:"rates such as 10/s"`
+	Rate       string   `yaml:"rate" format:"rate" want:"a rate such as 100/min"`
+	Rates      []string `yaml:"rates" format:"rate" want:"rates such as 10/s"`
 	Burst      *int64   `yaml:"burst" min:"-1e18"`
 	Max        int64    `yaml:"max" min:"-1e18"`
-	Guaranteed string   `yaml:"guaranteed" want:"a rate such as 100/min"`
+	Guaranteed string   `yaml:"guaranteed" format:"rate" want:"a rate such as 100/min"`
 	Block      bool     `yaml:"block"`
 	Until      string   `yaml:"until,digits" want:"a time such as 2027-01-01T00:00:00Z"`
 	For        string   `yaml:"for" want:"a duration such as 24h, or window"`
@@ -55,7 +55,8 @@ type overrideEntry struct {
 
 var (
 	pageFields      = decode.Compile[overridePage]("a list of overrides", nil)
-	entryFields     = decode.Compile[overrideEntry]("an override", nil)
+	entryFormats    = map[string]decode.Format{"rate": {Check: sheet.CheckRates}}
+	entryFields     = decode.Compile[overrideEntry]("an override", entryFormats)
 	overrideColumns = strings.Fields(
 		"limit key key_query prefix plan rate burst max guaranteed block until for note plain")
 )

@@ -23,7 +23,7 @@ var (
 	oneGroup = regexp.MustCompile(`^\+?[1-9]\d{0,2}[.,]\d{3}$`)
 	notDigit = regexp.MustCompile(`\D`)
 	// finePerSecond matches a rate such as 2.500/s, but not 2.000/s.
-	finePerSecond = regexp.MustCompile(`\.\d*[1-9]0*/s$`)
+	finePerSecond = regexp.MustCompile(`\.\d*[1-9]0*r?/s$`)
 
 	errNotWhole  = errors.New("want a whole number, at least 0")
 	errAmbiguous = errors.New("which may be thousands or a fraction")
@@ -55,9 +55,10 @@ func (r *Reader) Rates(cell string) (string, error) {
 	rates := userinput.SplitRates(cell)
 	for i, rate := range rates {
 		count, period, hasPeriod := strings.Cut(rate, "/")
+		count = strings.TrimSuffix(strings.TrimSpace(count), "r") // as in nginx's 30r/m
 		// Fractions per second are common, and the countries that group digits with dots separate cells with semicolons.
 		isFraction := r.Separator == ',' && finePerSecond.MatchString(rate)
-		switch n, err := r.Whole(strings.TrimSpace(count)); {
+		switch n, err := r.Whole(count); {
 		case err == nil && hasPeriod:
 			rates[i] = fmt.Sprint(n, "/", period)
 		case errors.Is(err, errAmbiguous) && !isFraction:
@@ -65,6 +66,15 @@ func (r *Reader) Rates(cell string) (string, error) {
 		}
 	}
 	return strings.Join(rates, "+"), nil
+}
+
+// CheckRates returns the error of [Reader.Rates] for a text from outside a table, such as a string in JSON. As between
+// commas, a fraction there has a point.
+func CheckRates(text string) error {
+	if _, err := (&Reader{Separator: ','}).Rates(text); err != nil {
+		return fmt.Errorf("is %q, %w", userinput.Shorten(text), err)
+	}
+	return nil
 }
 
 var (
