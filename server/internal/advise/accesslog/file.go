@@ -197,6 +197,9 @@ func (f *file) take(line []byte) {
 
 // parse looks for a wrapper only if the line itself is no request, because a custom format may describe the wrapper.
 func (f *file) parse(line []byte) (*Entry, error) {
+	if bytes.HasPrefix(line, []byte("\x1b")) && f.parser.Format == "" { // a terminal's code could pass for part of a host
+		line = line[len(linePrefix.Find(line)):]
+	}
 	e, err := f.parser.parse(line)
 	if err == nil || errors.Is(err, errBlank) || errors.Is(err, errTooLong) {
 		return e, err

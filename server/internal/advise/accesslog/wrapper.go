@@ -8,7 +8,6 @@ import (
 
 const (
 	isoTime    = `\d{4}-\d\d-\d\dT\S+`
-	color      = `(?:\x1b\[[\d;]*m)?`
 	syslogHost = `(?:<\d+>)?(?:\w{3} +\d+ [\d:.]+|` + isoTime + `) \S+ `
 	syslogTag  = `[\w./-]+(?:\[\d+\])?: +`
 
@@ -21,10 +20,11 @@ var (
 	criPrefix = regexp.MustCompile(`^` + isoTime + ` (stdout|stderr) ([PF])(?: |$)`)
 	// linePrefix is what other tools put before a line. Several may follow each other.
 	linePrefix = regexp.MustCompile(`^(?:` + strings.Join([]string{
-		syslogHost + syslogTag,                  // syslog and journalctl
-		isoTime + ` +`,                          // docker logs and kubectl logs, with --timestamps
-		color + `[\w.@-]+ +\| ?` + color + ` *`, // docker compose logs and docker service logs
-		`\[pod/\S+\] `,                          // kubectl logs --prefix
+		syslogHost + syslogTag,             // syslog and journalctl
+		isoTime + ` +`,                     // docker logs and kubectl logs, with --timestamps
+		`[\w.@-]+ +\| *`,                   // docker compose logs and docker service logs
+		`\x1b(?:\[[\d;?]*[A-Za-z]|[78]) *`, // Compose's codes for a terminal: colors, erasing a line, moving the cursor
+		`\[pod/\S+\] `,                     // kubectl logs --prefix
 	}, "|") + `)+`)
 	// foldedLine is how syslog repeats the line before it. It is anchored, so that no client can forge it in a header.
 	foldedLine = regexp.MustCompile(
