@@ -226,6 +226,8 @@ func (c Cursor) decodeScalar(f *Field, target reflect.Value) {
 // accepts reports whether a value has a shape that the scalar field allows.
 func (f *Field) accepts(v Value) bool {
 	switch {
+	case f.Kind == Integer && v.Shape == Fraction && userinput.WithZeroFraction.MatchString(v.Text):
+		return true
 	case f.Kind == Integer: // YAML takes 1e6 for a text, JSON for a fraction
 		return v.Shape == Whole || userinput.WithExponent.MatchString(v.Text)
 	case f.Kind == Number:

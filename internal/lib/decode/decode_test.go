@@ -45,6 +45,18 @@ func TestDecodeFillsAStruct(t *testing.T) {
 	}
 }
 
+func TestAWholeNumberMayHaveAFractionOfZero(t *testing.T) {
+	for number, valid := range map[string]bool{
+		"7.0": true, "7.00": true, "7.0000": true, "7.5": false, "7.01": false, `"7.0"`: false, "-7.0": false,
+		"7.000": false, // it may mean seven thousand
+	} {
+		got, wrong := decodeShop(t, `{"name":"a","items":[`+number+`]}`)
+		if valid != (wrong == nil) || valid && got.Items[0].Count != 7 {
+			t.Errorf("%s: got %+v and errors in %q, want valid: %v", number, got, wrong, valid)
+		}
+	}
+}
+
 func TestDecodeReportsEveryError(t *testing.T) {
 	for text, want := range map[string][]string{
 		`{}`:                                {"shop"},

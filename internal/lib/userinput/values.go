@@ -23,10 +23,14 @@ func ParseBool(s string) (bool, error) {
 // WithExponent matches numbers such as 1e6. Helm writes every number from a million up in this way.
 var WithExponent = regexp.MustCompile(`^\d{1,20}(\.\d{1,20})?[eE]\+?\d{1,2}$`)
 
-// ParseWhole reads a whole number, such as 20 or 1e6. It rejects one that is smaller than least.
+// WithZeroFraction matches numbers such as 1500.0, which Python and databases write. It leaves out those such as
+// 20.000, because many countries write twenty thousand in that way.
+var WithZeroFraction = regexp.MustCompile(`^-?(\d{1,20}\.(00?|0{4,20})|\d{4,20}\.000)$`)
+
+// ParseWhole reads a whole number, such as 20, 20.0 or 1e6. It rejects one that is smaller than least.
 func ParseWhole(s string, least int64) (int64, error) {
 	digits := s
-	if WithExponent.MatchString(s) {
+	if WithExponent.MatchString(s) || WithZeroFraction.MatchString(s) {
 		exact, _ := new(big.Rat).SetString(s) // the pattern has checked it
 		digits = exact.RatString()
 	}

@@ -197,7 +197,7 @@ func TestOverrideImportReadsFilesAsTheyAreSaved(t *testing.T) {
 
 func TestOverridesAreTheSameInCSVAndJSON(t *testing.T) {
 	want, err := overridesIn(t, `[
-		{"limit": "api", "key": 1001, "rates": ["10/s", "900/h"], "burst": 1500, "note": "a, b"},
+		{"limit": "api", "key": 1001, "rates": ["10/s", "900/h"], "burst": 1500.0, "note": "a, b"},
 		{"limit": "api", "key": ["acme", "bob"], "block": true, "until": "2028-01-01T00:00:00Z"},
 		{"limit": "api", "prefix": "trial-", "rate": "1/s", "guaranteed": "1/min", "for": "1d"},
 		{"limit": "jobs", "key": "acme", "max": 3}]`)
