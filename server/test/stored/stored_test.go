@@ -41,6 +41,15 @@ type stored struct {
 		What      string
 		Take, Has object
 	}
+	Refunds []refund
+}
+
+// A refund names a take from before a reset, so it must return nothing.
+type refund struct {
+	What      string
+	TakenAt   float64 `json:"taken_at"`   // in Unix seconds
+	TakeFirst float64 `json:"take_first"` // gives an idle key usage that a refund could return
+	Refund    object  // the body of the call, without ago_ms
 }
 
 type usage struct {
@@ -193,6 +202,21 @@ func (f *fixture) wantUsage(n *jatah.Node, u usage) {
 	}
 }
 
+// wantNoRefunds checks that the resets are remembered. It adds its own takes to the usage that wantWhole looks for.
+func (f *fixture) wantNoRefunds(n *jatah.Node) {
+	for _, r := range f.want.Refunds {
+		limit, key := r.Refund["limit"], r.Refund["key"]
+		u := &f.want.Usage[slices.IndexFunc(f.want.Usage, func(u usage) bool { return u.Limit == limit && u.Key[0] == key })]
+		status, _ := f.call(n, "POST", "/v1/take", object{"limit": limit, "key": key, "cost": r.TakeFirst})
+		expect.Equal(f, r.What+": status of the take", status, 200)
+		u.Used += r.TakeFirst
+		r.Refund["ago_ms"] = time.Now().UnixMilli() - int64(r.TakenAt*1000)
+		status, _ = f.call(n, "POST", "/v1/refund", r.Refund)
+		expect.Equal(f, r.What+": status of the refund", status, 200)
+		f.wantUsage(n, *u)
+	}
+}
+
 func TestEveryEarlierFileOpensWhole(t *testing.T) {
 	entries, err := os.ReadDir("testdata")
 	if err != nil || len(entries) == 0 {
@@ -202,8 +226,12 @@ func TestEveryEarlierFileOpensWhole(t *testing.T) {
 		t.Run(e.Name(), func(t *testing.T) {
 			t.Parallel()
 			withFixture(t, e.Name(), func(f *fixture) {
-				f.run(f.want.Nodes, f.wantWhole)
-				f.run(f.want.Nodes, f.wantWhole) // on the files that this version has written
+				check := func(nodes []*jatah.Node) {
+					f.wantWhole(nodes)
+					f.wantNoRefunds(nodes[0])
+				}
+				f.run(f.want.Nodes, check)
+				f.run(f.want.Nodes, check) // on the files that this version has written
 				for _, path := range slices.Concat(f.files("*/*.state"), f.files("*/*.limits")) {
 					file, _ := os.ReadFile(path)
 					expect.Equal(f, path+" has the current format", bytes.Contains(file, []byte(`"version":5,`)), true)
