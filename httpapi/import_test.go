@@ -36,16 +36,35 @@ func TestImportOfAKey(t *testing.T) {
 	a.want(200, put+"used=900&reset_at=0001-01-02T00:00:00Z", "", `"expired":true`)
 	a.want(200, "GET /v1/peek?limit=quota&key=a&key=b", "", `"spent":500`)
 	for query, want := range map[string]string{
-		"plan=pro":             "used is missing",
-		"used=-1":              "at least 0",
-		"used=1&reset_at=soon": "must be a time",
-		"used=1&plan=gold":     "it has pro",
+		"plan=pro":                  "used is missing",
+		"used=-1":                   "at least 0",
+		"used=1&reset_at=soon":      "must be a time",
+		"used=1&plan=gold":          "it has pro",
+		"used=1&request_quota=many": "request_quota: ",
+		"used=1&plan=pro&request_quota=1/s%2B9/h": "the quota does not fit",
 	} {
 		a.want(400, put+query, "", want)
 	}
 	a.want(400, "PUT /v1/keys?limit=log&key=a&used=1", "", "use fixed_window, anchored_window or token_bucket")
 	a.want(400, "PUT /v1/keys?limit=quota&key=&used=1", "", "empty")
 	a.want(404, "PUT /v1/keys?limit=no&key=a&used=1", "", "unknown-limit")
+}
+
+func TestAnImportDoesNotUndoAChangeOfTheQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t, Config{})
+		a.want(201, "PUT /v1/limits/q", `{"rate":"100/d","plans":{"pro":{"rate":"1000/d"}}}`, "")
+		for key, c := range map[string]struct{ take, row, want string }{
+			"default":   {``, ``, `"used":50,"burst":500`},
+			"upgraded":  {`,"rate":"9000/d"`, ``, `"used":50,"burst":9000`},
+			"now-plan":  {`,"plan":"pro"`, ``, `"used":50,"burst":1000`},
+			"same-plan": {`,"plan":"pro"`, `&plan=pro`, `"used":50,"burst":500`},
+			"new-plan":  {`,"rate":"9000/d"`, `&plan=pro`, `"used":50,"burst":500`},
+		} {
+			a.want(200, "POST /v1/take", `{"limit":"q","key":"`+key+`"`+c.take+`}`, "")
+			a.want(200, "PUT /v1/keys?limit=q&used=50&request_quota=500/d&key="+key+c.row, "", c.want)
+		}
+	})
 }
 
 func TestABatchOfKeysStopsBeforeARowThatFails(t *testing.T) {

@@ -1,10 +1,34 @@
 package spec
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+
+	"github.com/jatah-io/jatah/internal/lib/errtext"
+	"github.com/jatah-io/jatah/internal/lib/userinput"
+	"github.com/jatah-io/jatah/model"
 )
+
+// ParseRequestQuota reads the quota of a request, as an export has it: 10000/day, 10/s,burst=50, or "" for none.
+func ParseRequestQuota(text string) (q Quota, err error) {
+	report := func(field, problem string) { err = cmp.Or(err, errors.New(strings.TrimSpace(field+" "+problem))) }
+	for _, option := range userinput.Options(text, []string{"burst"}, report) {
+		var invalid error
+		if option.Name == "burst" {
+			q.Burst, invalid = userinput.ParseWhole(option.Value, 1)
+		} else {
+			q.Rates = append(q.Rates, model.Rate{})
+			q.Rates[len(q.Rates)-1], invalid = model.ParseRate(option.Value)
+		}
+		if invalid != nil && !errors.Is(invalid, model.ErrRateRange) { // in a request, a huge count stands for unlimited
+			report("", errtext.Message(invalid))
+		}
+	}
+	return q, err
+}
 
 // CheckImport returns an error unless a count and a reset time describe all the state of a limit's keys, so that their
 // usage can be imported. The error says what to change. rates is the number of the limit's rates.

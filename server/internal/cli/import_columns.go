@@ -17,7 +17,7 @@ import (
 const maxRows = 20_000_000
 
 // usageColumns are the columns of an export. Those of earlier versions have billing_day, which reset_at implies.
-var usageColumns = append(strings.Split(strings.TrimSpace(keysAsCSV.head), ","), "billing_day")
+var usageColumns = append(strings.Split(strings.TrimSpace(keysAsCSV.head), ","), "billing_day", "request_quota")
 
 // formerResetColumn is in the oldest exports. It is ignored, because they do not say from when it counts.
 const formerResetColumn = "reset_after_ms"
@@ -123,7 +123,8 @@ func (t *table) finish(path string, err error, log io.Writer) error {
 // isExportHeader reports whether a line is the header of an export of any version, unchanged. A spreadsheet that saves
 // the file again may drop the last line break, but then it ends the other lines with CRLF.
 func isExportHeader(line string) bool {
-	return strings.HasPrefix(line, "key,plan,used,remaining,burst,") && strings.HasSuffix(line, ",key_query\n")
+	endsAsExport := strings.HasSuffix(line, ",key_query\n") || strings.HasSuffix(line, ",key_query,request_quota\n")
+	return strings.HasPrefix(line, "key,plan,used,remaining,burst,") && endsAsExport
 }
 
 // findColumns returns the index of each of columns that a header has, and the names of its other columns.

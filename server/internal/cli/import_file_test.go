@@ -58,6 +58,8 @@ func TestImportReadsFilesAsTheyAreSaved(t *testing.T) {
 
 		"key,used,reset_at,company\racme,1200," + end + ",x\r": "ignoring the columns [\"company\"]\n",
 
+		"key,used,reset_at,rate,quota\nacme,1200," + end + ",0.02,gold\n": "ignoring the columns [\"rate\" \"quota\"]\n",
+
 		"key,used,reset_at\nacme,1200,2028-01-01 07:00\n": "reading times without a zone as Asia/Jakarta\n",
 	} {
 		expect.Equal(t, fmt.Sprintf("%q", text), usageIn(t, text), note+"\"acme\" 1200  2028-01-01T00\n")
@@ -97,6 +99,9 @@ func TestImportRejectsInvalidFiles(t *testing.T) {
 		"key,used\n\"\"\"=a\"\"\",1":                  "needs the column key_query",
 		"key_query,used\nkey=a&b,1":                   "want a URL query",
 		"key,used,plan\na,1,gold":                     `no plan "gold"`,
+		"key,used,request_quota\na,1,lots":            `:2: request_quota is "lots"`,
+		"key,used,request_quota\na,1,20.000/day":      "thousands or a fraction",
+		"key;used;request_quota\na;1;9/s,burst=0":     "too small",
 		"key,used,reset_at\na,1,Monday":               "want a time",
 		"key,used,key_query\nab,1,key=a":              "cut off",
 		"key,used\n" + strings.Repeat(",", 2<<20):     ":2: the row is longer than 1 MiB",
@@ -110,11 +115,16 @@ func TestImportRejectsInvalidFiles(t *testing.T) {
 }
 
 func TestImportRejectsAnExportThatEndsWithinALine(t *testing.T) {
-	text := keysAsCSV.head + "acme,,95,5,100,,key=acme\n"
-	for n := range len(text) {
-		rows, err := readUsage(tempFile(t, text[:n]), &client.Limit{}, io.Discard)
-		if err == nil && n != len(keysAsCSV.head) {
-			t.Errorf("%q: got %+v, want an error", text[:n], rows)
+	for head, row := range map[string]string{
+		"key,plan,used,remaining,burst,reset_at,key_query\n":               "acme,,95,5,100,,key=acme\n",
+		"key,plan,used,remaining,burst,reset_at,key_query,request_quota\n": "acme,,95,5,100,,key=acme,100/5min\n",
+	} {
+		text := head + row
+		for n := range len(text) + 1 {
+			rows, err := readUsage(tempFile(t, text[:n]), &client.Limit{}, io.Discard)
+			if whole := n == len(head) || n == len(text); whole != (err == nil) {
+				t.Errorf("%q: got %+v, %v, want it to be read: %v", text[:n], rows, err, whole)
+			}
 		}
 	}
 }

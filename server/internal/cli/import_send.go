@@ -59,6 +59,9 @@ func (s *rowSender) sendOne(ctx context.Context, row *usageRow) ([]bodies.KeyImp
 	if row.plan != "" {
 		q.Set("plan", row.plan)
 	}
+	if row.quota != "" {
+		q.Set("request_quota", row.quota)
+	}
 	if !row.resetAt.IsZero() {
 		q.Set("reset_at", row.resetAt.Format(time.RFC3339Nano))
 	}
@@ -72,6 +75,7 @@ type batchRow struct {
 	Used    int64    `json:"used"`
 	ResetAt string   `json:"reset_at,omitempty"`
 	Plan    string   `json:"plan,omitempty"`
+	Quota   string   `json:"request_quota,omitempty"` // only if it is set, because the previous release rejects the field
 }
 
 // batchOf returns the first rows that fit one call. It stops at a key that JSON cannot hold.
@@ -84,7 +88,7 @@ func batchOf(rows []usageRow) []batchRow {
 		if size > keyBytesPerCall || slices.ContainsFunc(row.key, func(part string) bool { return !utf8.ValidString(part) }) {
 			break
 		}
-		next := batchRow{Key: row.key, Used: row.used, Plan: row.plan}
+		next := batchRow{Key: row.key, Used: row.used, Plan: row.plan, Quota: row.quota}
 		if !row.resetAt.IsZero() {
 			next.ResetAt = row.resetAt.Format(time.RFC3339Nano)
 		}
