@@ -69,6 +69,14 @@ func TestImportReadsFilesAsTheyAreSaved(t *testing.T) {
 		"ignoring the columns [\"reset_after_ms\"]\n\"acme\" 7 pro 0001-01-01T00\n")
 }
 
+func TestImportTellsATotalBelowAnExportFromAKey(t *testing.T) {
+	for rows, isKey := range map[string]bool{
+		"acme,7,key=acme\nTotal,7,\n": false, "acme,7,key=acme\nTotal,7,key=Total\n": true, "acme,7,\nTotal,7,\n": true,
+	} {
+		expect.Equal(t, rows, strings.Contains(usageIn(t, "key,used,key_query\n"+rows), `"Total" 7`), isKey)
+	}
+}
+
 func TestImportRejectsInvalidFiles(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                            "empty",
