@@ -39,4 +39,8 @@ type KeyUsage struct {
 	ResetAfter time.Duration // until the key is full; jatah.Never while it holds permits
 	ResetAt    time.Time     // when Used is back at 0, in UTC; zero for permits
 	Rates      []RateUsage   // nil for permits
+
+	// RequestQuota is the quota that came with the key's last request, such as "10000/day" or "10/s,burst=50". It is
+	// empty if none did, or if an override has replaced it.
+	RequestQuota string
 }

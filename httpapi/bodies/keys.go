@@ -30,6 +30,8 @@ type KeyUsage struct {
 
 	ResetAt time.Time          `json:"reset_at,omitzero"` // when Used is back at 0; zero for permits
 	Rates   []client.RateUsage `json:"rates,omitempty"`   // Used, Burst and ResetAt describe the longest one
+
+	RequestQuota string `json:"request_quota,omitempty"` // that came with the key's last request, such as 10000/day
 }
 
 // RestoreKeys gives each Key its exact bytes from KeyQuery, since a JSON string cannot carry invalid UTF-8. Call it

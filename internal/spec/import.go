@@ -7,12 +7,25 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/lib/userinput"
 	"github.com/jatah-io/jatah/model"
 )
 
-// ParseRequestQuota reads the quota of a request, as an export has it: 10000/day, 10/s,burst=50, or "" for none.
+// FormatRequestQuota writes the quota of a request for an export: 10000/day, 10/s,burst=50, max=5, or "" for none.
+func FormatRequestQuota(q Quota) string {
+	text := strings.Join(convert.All(RatesOf(q), model.Rate.String), "+")
+	if q.Burst != 0 {
+		text += fmt.Sprint(",burst=", q.Burst)
+	}
+	if q.Max != 0 {
+		text += fmt.Sprint(",max=", q.Max)
+	}
+	return strings.TrimPrefix(text, ",")
+}
+
+// ParseRequestQuota is the inverse of [FormatRequestQuota] for the limits that can be imported, which have no max.
 func ParseRequestQuota(text string) (q Quota, err error) {
 	report := func(field, problem string) { err = cmp.Or(err, errors.New(strings.TrimSpace(field+" "+problem))) }
 	for _, option := range userinput.Options(text, []string{"burst"}, report) {

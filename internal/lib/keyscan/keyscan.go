@@ -44,6 +44,8 @@ type Key struct {
 	ResetAfter  time.Duration // bucket.Never while permits are held
 	Share       bool          // mode Split: Used and ResetAfter are those of this node's share
 	Rates       []bucket.Usage
+
+	RequestQuota string // see spec.FormatRequestQuota
 }
 
 // Percent returns how much the key has used of its fullest rate, or of its permits.

@@ -17,7 +17,7 @@ import (
 const maxRows = 20_000_000
 
 // usageColumns are the columns of an export. Those of earlier versions have billing_day, which reset_at implies.
-var usageColumns = append(strings.Split(strings.TrimSpace(keysAsCSV.head), ","), "billing_day", "request_quota")
+var usageColumns = append(strings.Split(strings.TrimSpace(keysAsCSV.head), ","), "billing_day")
 
 // formerResetColumn is in the oldest exports. It is ignored, because they do not say from when it counts.
 const formerResetColumn = "reset_after_ms"

@@ -16,4 +16,5 @@ func TestGoldenOfScans(t *testing.T) {
 	golden.Value(t, "scan-question-above", ScanRequest{Limit: "api", Count: 1, Prefix: "p", Above: 80})
 	golden.Value(t, "scan-answer-rates", keyscan.Result{Keys: []keyscan.Key{{Name: name,
 		Rates: []bucket.Usage{{Rate: bucket.Rate{Count: 2, Per: 3}, Limit: 4, Used: 5, ResetAt: 6}}}}})
+	golden.Value(t, "scan-answer-request-quota", keyscan.Result{Keys: []keyscan.Key{{Name: name, RequestQuota: "9/day"}}})
 }

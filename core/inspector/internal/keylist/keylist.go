@@ -87,7 +87,7 @@ func (sc *Scanner) Keys(ctx context.Context, q inspect.KeysQuery) (inspect.KeyPa
 		}
 		page.Keys = append(page.Keys, inspect.KeyUsage{Key: k.Name.Key, Plan: k.Plan, Used: k.Used,
 			Remaining: max(0, left), Burst: k.Burst, ResetAfter: k.ResetAfter, ResetAt: bucket.Longest(k.Rates).ResetTime(),
-			Rates: hybrid.RateUsages[inspect.RateUsage](k.Rates)})
+			Rates: hybrid.RateUsages[inspect.RateUsage](k.Rates), RequestQuota: k.RequestQuota})
 	}
 	return page, nil
 }
