@@ -72,8 +72,23 @@ func TestADemandAtTheRateIsNeverDenied(t *testing.T) {
 	}
 }
 
+// A sliding window is left out, because its estimate may deny any demand.
+func TestAWindowHasTheRateOfTheBucket(t *testing.T) {
+	for _, c := range []struct{ rate, burst int }{{3, 1}, {7, 1}, {13, 2}, {999, 1}, {991, 100}} {
+		for _, demand := range []int{c.rate, c.rate + 1} {
+			changes := fmt.Sprintf("rate=%d&burst=%d&demand=%d&pattern=steady", c.rate, c.burst, demand)
+			r := get[result](t, "limit", changes, 200)
+			for _, algorithm := range []string{"fixed_window", "sliding_log", "anchored_window"} {
+				expect.Equal(t, changes+": denials of "+algorithm, r.trace(algorithm).Denied > 0, demand > c.rate)
+			}
+		}
+	}
+}
+
 func TestAFloodJustAboveTheRateEmptiesTheBucket(t *testing.T) {
-	for _, changes := range []string{"demand=12", "rate=9&demand=10", "rate=100&demand=120&burst=20&per=min"} {
+	for _, changes := range []string{
+		"demand=12", "rate=9&demand=10", "rate=100&demand=120&burst=20&per=min", "rate=100&demand=105",
+	} {
 		if r := get[result](t, "limit", changes, 200); r.Figures.RetryAfter == 0 {
 			t.Errorf("%s: the burst lasts %v s, but nothing is denied in %v s", changes, r.Figures.Lasts, r.Length)
 		}

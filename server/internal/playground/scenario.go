@@ -52,14 +52,15 @@ func readScenario(f *form) scenario {
 	}
 }
 
-// window is the time in which the rate adds up to the burst, rounded up to three digits.
+// window is the time in which the rate adds up to the burst, rounded down to four digits. A longer window would deny a
+// demand that equals the rate. This one is less than 0.1 % too short, so it still denies any higher demand.
 func (s scenario) window() time.Duration {
 	exact := bucket.Recovery(s.burst, s.rate)
 	unit := time.Duration(1)
-	for exact > 1000*unit && unit < time.Second {
+	for exact > 10_000*unit && unit < time.Second {
 		unit *= 10
 	}
-	return (exact + unit - 1).Truncate(unit)
+	return exact.Truncate(unit)
 }
 
 // spec returns a limit of the algorithm with the scenario's long-term rate and about its burst, so that the algorithms
@@ -87,7 +88,9 @@ func (s scenario) spec(algorithm string) bucket.Spec {
 func (s scenario) length() time.Duration {
 	lasts := bucket.BurstDuration(s.burst, s.rate, s.demand)
 	drains := s.pattern == "flood" || s.pattern == "steady"
-	if !drains || lasts > 10*s.window() { // Ten windows suffice for any two positions of the sliders.
+	// Ten windows suffice for any two positions of the sliders. Typed numbers may need more requests than we replay.
+	isTooLong := lasts > 10*s.window() && bucket.BurstRequests(s.burst, s.rate, s.demand) > enoughArrivals
+	if !drains || isTooLong {
 		lasts = min(lasts, 3*s.window()/2)
 	}
 	needed := max(5*s.window()/2, 4*lasts, s.timeFor(40))

@@ -25,7 +25,7 @@ func TestPlayground(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, string){
 		"figures": playgroundFigures, "keyboard": playgroundByKeyboard, "motion": playgroundInMotion,
 		"bad settings": playgroundWithBadSettings, "slow response": playgroundWithASlowResponse,
-		"demand at the rate": playgroundAtTheRate,
+		"demand at the rate": playgroundAtTheRate, "demand just above the rate": playgroundJustAboveTheRate,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, address) })
 	}
@@ -119,8 +119,21 @@ func playgroundFigures(t *testing.T, address string) {
 func playgroundAtTheRate(t *testing.T, address string) {
 	x := open(t, &servedCluster{url: address + "?rate=3&burst=1&demand=3&pattern=steady"}, 1280, "light")
 	x.reads("#serves", "all")
-	x.says("[data-algorithm=token_bucket]", "90 allowed, 0\u00a0denied")
+	for _, algorithm := range []string{"token_bucket", "fixed_window", "sliding_log", "anchored_window"} {
+		x.says("[data-algorithm="+algorithm+"]", "90 allowed, 0\u00a0denied")
+	}
 	x.reads("#retry", "none")
+	x.clean()
+}
+
+func playgroundJustAboveTheRate(t *testing.T, address string) {
+	x := open(t, &servedCluster{url: address + "?rate=100&burst=100&demand=105&pattern=steady"}, 1280, "light")
+	x.reads("#lasts", "19.8 s")
+	x.reads("#retry", "1 s")
+
+	x.run(chromedp.Navigate(address + "?rate=999&burst=1000&demand=1000&pattern=steady")) // a million requests
+	x.reads("#retry", "not yet")
+	x.says("#retry-why", "before the burst does")
 	x.clean()
 }
 

@@ -45,6 +45,7 @@ function showFigures({ figures: f, burst, rate, demand }) {
 	}
 	figure("recovery", duration(f.recovery), `from empty to full, at ${rate}`);
 	if (f.wait > 0) figure("retry", f.retry_after + " s", `the first denial's wait of ${duration(f.wait)}, rounded up`);
+	else if (f.lasts > 0) figure("retry", "not yet", "the client pauses or the timeline ends before the burst does");
 	else figure("retry", "none", "no request is denied");
 }
 
