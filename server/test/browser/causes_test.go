@@ -49,6 +49,19 @@ func TestABlockOfAParentSaysThatAllKeysShareIt(t *testing.T) {
 	h.clean()
 }
 
+func TestAUsedUpParentDeniesOnlyKeysThatExist(t *testing.T) {
+	s := underATotal(t)
+	x := open(t, s, 1280, "light")
+	for _, query := range []string{"?key=nobody", "?key=nobody&in=tenant"} {
+		x.run(chromedp.Navigate(s.url + query))
+		x.says(".explanation", "nobody in tenantnot in useThe key is not in use. A request would be denied by the parent")
+		x.until(`!/denied now/i.test(document.querySelector("#explain").innerText)`)
+	}
+	x.run(chromedp.Navigate(s.url + "?key=tenant-1"))
+	x.says(".explanation", "tenant-1 in tenantdenied nowDenied now by the parent")
+	x.clean()
+}
+
 func TestALimitCountsTheDenialsOfItsParent(t *testing.T) {
 	s := underATotal(t)
 	x := open(t, s, 1280, "light")

@@ -2,10 +2,12 @@ package browser
 
 import (
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
@@ -180,4 +182,68 @@ func TestEnterDoesNotConfirmALowerQuota(t *testing.T) {
 	h.activate("#change-lower")
 	h.says("#explain-status", "Now: 5/min")
 	h.clean("412")
+}
+
+func TestAFormOnAPhoneShowsItsWholeKey(t *testing.T) {
+	s := serveCluster(t, nil, "n1")
+	s.define(jatah.Limit{Name: "requests-per-customer", Rate: jatah.PerDay(5)})
+	x := open(t, s, 360, "light")
+	x.run(chromedp.Navigate(s.url + "?key=" + strings.Repeat("0123456789abcdef", 4)))
+	x.click(".explanation .raise")
+	x.says("#change-h", "cdef in requests-per-customer")
+	x.until(`[...document.querySelectorAll("dialog h2")].every(e => e.scrollHeight <= e.clientHeight)`)
+	x.until(`(e => e.scrollWidth <= e.clientWidth && e.scrollTop === 0)(document.querySelector("#change"))`)
+	x.reportPicture("raise-360")
+	x.clean()
+}
+
+func TestAllTimesAreInUTC(t *testing.T) {
+	s := serveCluster(t, nil, "n1")
+	s.define(jatah.Limit{Name: "api", Rate: jatah.PerDay(5)})
+	block := jatah.Override{Key: "ada", Block: true, Until: time.Date(2200, 1, 2, 3, 4, 5, 0, time.UTC)}
+	if err := s.nodes[0].SetOverride(t.Context(), "api", block); err != nil {
+		t.Fatal(err)
+	}
+	x := open(t, s, 1280, "light")
+	if _, err := chromedp.Call(x.ctx, emulation.SetTimezoneOverride,
+		emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Jakarta"}); err != nil {
+		t.Fatal(err)
+	}
+	x.run(chromedp.Navigate(s.url + "?key=ada"))
+	x.says(".explanation li", "2200-01-02 03:04:05 UTC")
+	x.says("#overrides .ends", "2200-01-02 03:04:05 UTC")
+	x.until(`(e => e?.textContent.endsWith(e.dateTime.slice(11, 19) + " UTC"))(document.querySelector("#events time"))`)
+	x.clean()
+}
+
+func TestAnEmptyListOfOverridesNamesItsLimit(t *testing.T) {
+	s := serveCluster(t, nil, "n1")
+	s.define(jatah.Limit{Name: "api", Rate: jatah.PerDay(5)}, jatah.Limit{Name: "web", Rate: jatah.PerDay(5)})
+	if err := s.nodes[0].SetOverride(t.Context(), "api", jatah.Override{Key: "ada", Block: true}); err != nil {
+		t.Fatal(err)
+	}
+	x := open(t, s, 1280, "light")
+	x.says("#overrides", "ada")
+	x.keys("#overrides-limit", kb.End)
+	x.until(shown("#overrides-empty"))
+	x.reads("#overrides-empty", "No block or override has been set under web.")
+	x.clean()
+}
+
+func TestTheRaiseFormSaysWhatItReplaces(t *testing.T) {
+	s := onCallCluster(t)
+	if err := s.nodes[0].SetOverride(t.Context(), "api", jatah.Override{Prefix: "trial:", Block: true}); err != nil {
+		t.Fatal(err)
+	}
+	x := open(t, s, 1280, "light")
+	for query, text := range map[string]string{
+		"key=acme&key=bob": "The key gets 5/d, burst 5 now.",
+		"key=new":          "unless its requests name a plan. The new quota replaces any plan",
+		"key=trial:1":      "A raise unblocks it: an override exempts a key from the block of the prefix trial:",
+	} {
+		x.run(chromedp.Navigate(s.url + "?in=api&" + query))
+		x.click(".explanation .raise")
+		x.says("#change-about", text)
+	}
+	x.clean()
 }

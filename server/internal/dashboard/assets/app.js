@@ -118,9 +118,18 @@ function link(state, why) {
 				? "The token was not accepted: " + why
 				: "It needs the role read, or admin for changes. It is kept only until this tab is closed.",
 		);
-		put($("node"), location.host);
+		withoutAccess();
 		$("token").focus();
 	}
+}
+
+// withoutAccess withdraws what the page has learned with a token, and shows outside of its main part.
+function withoutAccess() {
+	document.title = "Jatah";
+	put($("node"), location.host);
+	put($("version"), "");
+	$("ready").hidden = true;
+	$("notices").replaceChildren();
 }
 
 // showLoss says why the page has lost its node, and withdraws what it cannot know any more. "" ends the loss.

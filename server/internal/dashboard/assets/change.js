@@ -1,5 +1,5 @@
 // The form that blocks, raises or resets a key, or removes an override. No update of the page touches it.
-import { el, put, toggle, focusIsLost, keyText, quota, momentUTC, visible } from "/dashboard/format.js";
+import { el, put, toggle, focusIsLost, keyText, quota, moment, visible } from "/dashboard/format.js";
 import { getLimit, send, query, reason, ApiError } from "/dashboard/stream.js";
 import { isOwn, suggest } from "/dashboard/explain.js";
 import { subject, kind, effect } from "/dashboard/overrides.js";
@@ -62,7 +62,7 @@ function showError(err) {
 }
 
 function describe(o) {
-	const end = o.until ? "until " + momentUTC(o.until) : "with no expiry";
+	const end = o.until ? "until " + moment(o.until) : "with no expiry";
 	return `${effect(o)}, ${end}${o.by ? ", set by " + visible(o.by) : ""}`;
 }
 
@@ -71,6 +71,20 @@ function replaces(o, key) {
 	if (!isOwn(o, key)) return "";
 	if (o.until) return ` This replaces: ${describe(o)}.`;
 	return ` It has: ${describe(o)}. That applies again after a change with an end, and is replaced by one without.`;
+}
+
+// present says which quota a raise replaces. The node knows a key's plan only from its usage, or from its last denial.
+function present(e, hasPlans) {
+	const planIsUnknown = hasPlans && e.source === "limit" && !e.in_use;
+	const doubt = ", unless its requests name a plan. The new quota replaces any plan, even a higher one.";
+	return `The key gets ${e.quota} now${planIsUnknown ? doubt : "."}`;
+}
+
+// unblocks says what a raise does to the block of a key. An override exempts its key only from the block of a prefix.
+function unblocks({ block }) {
+	if (!block) return "";
+	if (block.key !== undefined) return " It stays blocked.";
+	return ` A raise unblocks it: an override exempts a key from the block of the prefix ${keyText(block.prefix)}.`;
 }
 
 // covers says that a change of a key such as 203.0.113.0/24 is for a whole network.
@@ -151,13 +165,12 @@ export class ChangeForm {
 		const names = [e.algorithm === "concurrency" ? "max" : "rate", "for", "note"];
 		if (limit.burst && !limit.max) names.push("burst");
 		if (plans.length) names.push("plan");
-		const staysBlocked = e.block?.key === undefined ? "" : " It stays blocked."; // Only a prefix has exemptions.
 		put($("hint-rate"), "such as " + doubled(e.quota));
 		this.open(back, {
 			verb: "Raise",
 			done: "Changed the quota of",
 			...target(e),
-			about: `The key gets ${e.quota} now.${staysBlocked}` + covers(e.key) + replaces(e.override, e.key),
+			about: present(e, plans.length > 0) + unblocks(e) + covers(e.key) + replaces(e.override, e.key),
 			fields: names,
 			span: limit.calendar ? "window" : "24h",
 			run: (confirmed) => this.sendRaise({ limit: e.limit, key: e.key, ...entered() }, confirmed),

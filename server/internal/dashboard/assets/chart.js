@@ -1,5 +1,5 @@
 // A chart of what was allowed and denied in the last five minutes.
-import { el, put, rate, count, time } from "/dashboard/format.js";
+import { el, put, rate, count, time, moment } from "/dashboard/format.js";
 
 const span = 300; // seconds that are kept
 const least = 60; // seconds that are shown at least
@@ -169,7 +169,7 @@ export class Chart {
 			this.plot.cursor.left >= 0
 				? this.hover
 				: last;
-		put(this.at, i >= 0 && i !== last ? time(t[i] * 1000) : "");
+		put(this.at, i >= 0 && i !== last ? moment(t[i] * 1000) : "");
 		put(this.allowed, i >= 0 ? rate(a[i] || 0) : "–");
 		put(this.denied, i >= 0 ? rate(r[i] || 0) : "–");
 		const most = Math.max(0, ...a.map(Number), ...r.map(Number));

@@ -1,5 +1,5 @@
 // The dialog that explains a key. The node writes the sentences, so the command line shows the same ones.
-import { el, put, toggle, focusIsLost, momentUTC, visible, options, rows } from "/dashboard/format.js";
+import { el, put, toggle, focusIsLost, moment, visible, options, rows } from "/dashboard/format.js";
 import { keyText, readKey, partsOf, inlineLimits, isInline } from "/dashboard/format.js";
 import { get, query, reason } from "/dashboard/stream.js";
 import { addressOf } from "/dashboard/address.js";
@@ -38,6 +38,16 @@ function verdict(e) {
 	return e.dry_run && !e.blocked ? ["dry run", "off"] : chips[e.verdict] || ["unknown", "off"];
 }
 
+// asIdle marks the explanation of a key that has no usage, denial or block under a limit. A used-up parent would deny
+// any key, even a mistyped one, so that is no verdict on this key.
+function asIdle(e) {
+	const isKnown = e.in_use || e.denials > 0 || e.blocked;
+	if (isKnown || e.verdict === "unknown") return e;
+	const [first, ...rest] = e.text;
+	const verdict = first.replace(/^Denied now/, "The key is not in use. A request would be denied");
+	return { ...e, idle: true, text: [verdict, ...rest] };
+}
+
 // gauges draws how much a key has used of each rate, or of its permits.
 export function gauges(box, k) {
 	const make = () => {
@@ -54,7 +64,7 @@ export function gauges(box, k) {
 		track.firstChild.style.width = Math.min(100, (100 * used) / Math.max(1, limit)) + "%";
 		toggle(track, "denied", used >= limit);
 		const usage = `${used.toLocaleString("en")} of ${limit.toLocaleString("en")} used`;
-		const resets = reset && "resets " + momentUTC(reset);
+		const resets = reset && "resets " + moment(reset);
 		put(label, [usage, rates.length > 1 && rate, resets].filter(Boolean).join(" · "));
 	});
 }
@@ -185,6 +195,7 @@ export class Explanation {
 	async explain(signal) {
 		const { key, limit, from } = this;
 		const answer = await get("/v1/explain?" + query({ key, limit }), signal);
+		answer.explanations = answer.explanations.map((e) => (e.verdict === "denied" ? asIdle(e) : e));
 		if (limit) return answer;
 		let wanted = answer.explanations.length ? [] : this.likely;
 		if (this.names.includes(from)) wanted = [from];
@@ -193,8 +204,7 @@ export class Explanation {
 		const under = async (name) => (await get("/v1/explain?" + query({ key, limit: name }), signal)).explanations;
 		const more = await Promise.all(wanted.filter((name) => !hasCard(name)).map(under));
 		const added = more.flat().filter((e) => isOwn(e, key));
-		for (const e of added) e.idle = !e.in_use && e.verdict === "allowed";
-		return { ...answer, explanations: [...answer.explanations, ...added] };
+		return { ...answer, explanations: [...answer.explanations, ...added.map(asIdle)] };
 	}
 
 	// draw puts the cards that deny first, unless that would move a button away from the pointer. Otherwise each card
@@ -204,7 +214,7 @@ export class Explanation {
 		const places = new Map([...$("explanations").children].map((card, i) => [card.dataset.key, i]));
 		const place = (e) => places.get(identity(e)) ?? places.size;
 		const isPointedAt = $("explanations").querySelector("button:hover") !== null;
-		const passes = (e) => Number(isPointedAt || !["blocked", "denied"].includes(e.verdict));
+		const passes = (e) => Number(isPointedAt || e.idle || !["blocked", "denied"].includes(e.verdict));
 		const hadFocus = !focusIsLost();
 		rows(
 			$("explanations"),

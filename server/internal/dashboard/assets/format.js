@@ -67,23 +67,13 @@ export function percent(part) {
 	return (p >= 10 || p === 0 ? p.toFixed(0) : p.toFixed(1)) + "\u202f%";
 }
 
-const clock = new Intl.DateTimeFormat("en-GB", { hour: "2-digit", minute: "2-digit", second: "2-digit" });
-export function time(ms) {
-	return clock.format(ms);
-}
+// time formats the time of day. The whole page uses UTC, because the node's sentences and the commands do.
+export const time = (when) => new Date(when).toISOString().split(/[T.]/)[1];
 
-const calendar = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "short" });
-
-// moment formats a time for the reader's zone. It has the date unless that is today.
+// moment formats a time as the node does in its sentences. It has the date unless that is today.
 export function moment(when) {
-	const date = new Date(when);
-	return date.toDateString() === new Date().toDateString() ? time(date) : calendar.format(date);
-}
-
-// momentUTC formats a time as the node does in its sentences, for use beside them.
-export function momentUTC(when) {
-	const [date, clockTime] = new Date(when).toISOString().split(/[T.]/);
-	return `${new Date().toISOString().startsWith(date) ? "" : date + " "}${clockTime} UTC`;
+	const [date] = new Date(when).toISOString().split("T");
+	return `${new Date().toISOString().startsWith(date) ? "" : date + " "}${time(when)} UTC`;
 }
 
 // visible writes out control characters. They could hide or reorder text, so that one key looks like another.

@@ -148,7 +148,7 @@ export class Limits {
 			$("limits-empty"),
 			f.limits_total
 				? "No limit has “" + this.find + "” in its name."
-				: "No limits yet. Start an instance that defines one, or run: jatah serve --limit api=100/min,burst=20",
+				: "No limits yet. Define one in your code, or run: jatah serve --limit api=100/min,burst=20",
 		);
 		rows(
 			$("limits-rows"),

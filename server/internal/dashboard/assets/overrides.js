@@ -70,7 +70,7 @@ export class Overrides {
 		put($("overrides-note"), page.total ? page.total.toLocaleString("en") + " in all" : "");
 		put($("overrides-page"), `page ${this.cursors.length} of ${count(Math.ceil(page.total / pageSize))}`);
 		$("overrides-table").hidden = page.overrides.length === 0;
-		put($("overrides-empty"), "No key has a block or an override.");
+		put($("overrides-empty"), `No block or override has been set${limit && " under " + limit}.`);
 		$("overrides-empty").hidden = page.overrides.length > 0;
 		$("overrides-pages").hidden = isFirst && !page.next;
 		// A button that is really disabled would lose the focus.
