@@ -58,7 +58,7 @@ function showError(err) {
 	}
 	const doubt = err instanceof ApiError ? "" : " The change may have been made.";
 	put($("change-error"), reason(err) + doubt);
-	$("change-lower").hidden = !err.lowers;
+	$("change-lower").hidden = !err.isQuestion;
 }
 
 function describe(o) {
@@ -173,22 +173,26 @@ export class ChangeForm {
 			about: present(e, plans.length > 0) + unblocks(e) + covers(e.key) + replaces(e.override, e.key),
 			fields: names,
 			span: limit.calendar ? "window" : "24h",
-			run: (confirmed) => this.sendRaise({ limit: e.limit, key: e.key, ...entered() }, confirmed),
+			run: (confirmed) => this.sendRaise(e, confirmed),
 		});
 	}
 
-	// sendRaise asks before it lowers a quota. That is easy to do by mistake, because a rate that is left out falls back
-	// to the limit's own. The user confirms the same values with a button of its own, which a second Enter misses.
-	async sendRaise(body, confirmed) {
+	// sendRaise asks before it unblocks a key or lowers a quota. The latter is easy to do by mistake, because a rate that
+	// is left out falls back to the limit's own. The user confirms the same values with a button of its own, which a
+	// second Enter misses.
+	async sendRaise(e, confirmed) {
 		const { task } = this;
+		const body = { limit: e.limit, key: e.key, ...entered() };
 		const values = JSON.stringify(body);
-		const mayLower = confirmed && values === task.lowering;
+		const headers = { "Jatah-Raise-Only": !(confirmed && values === task.questioned) };
+		// The node forgets the plan of a key that refills while the form is open.
+		if (["plan", "request"].includes(e.source)) headers["Jatah-Raise-From"] = e.quota;
 		try {
-			return await send("PUT", "/v1/overrides", body, { "Jatah-Raise-Only": !mayLower });
+			return await send("PUT", "/v1/overrides", body, headers);
 		} catch (err) {
 			if (err.status !== 412) throw err;
-			task.lowering = values;
-			throw Object.assign(new ApiError(412, err.message + " Nothing was changed."), { lowers: true });
+			task.questioned = values;
+			throw Object.assign(new ApiError(412, err.message + " Nothing was changed."), { isQuestion: true });
 		}
 	}
 
