@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"time"
 
@@ -31,19 +32,21 @@ func (h *Handler) explain(r *http.Request) (any, *problem) {
 	active := make(chan []activeBan, 1)
 	go func() { active <- h.bansOf(r.Context(), q.Key) }()
 	all, err := h.node.Inspect().Explain(r.Context(), q)
-	addBans(&all, <-active)
 	if err != nil {
 		return nil, h.problemOf(err, q.Limit)
 	}
-	return h.explanationsOf(q.Key, &all), nil
+	body := h.explanationsOf(q.Key, &all)
+	addBans(&body, <-active)
+	return body, nil
 }
 
 // activeBan is a ban in force. Limits do not know about bans.
 type activeBan bans.Item
 
 func (b *activeBan) sentence() string {
-	return fmt.Sprintf("At %s, the rule %q bans the key %v for another %v. DELETE /v1/bans lifts the ban.",
-		b.Node, b.Rule, client.Key(inspect.SplitKey(string(b.Key))), max(time.Second, b.Left.Round(time.Second)))
+	key := client.Key(inspect.SplitKey(string(b.Key)))
+	return fmt.Sprintf("At %s, the rule %q bans the key %v for another %v. DELETE /v1/bans?%s lifts the ban.",
+		b.Node, b.Rule, key, max(time.Second, b.Left.Round(time.Second)), url.Values{"rule": {b.Rule}, "key": key}.Encode())
 }
 
 func (h *Handler) bansOf(ctx context.Context, key string) (active []activeBan) {
@@ -58,13 +61,13 @@ func (h *Handler) bansOf(ctx context.Context, key string) (active []activeBan) {
 
 // covers reports whether the ban is on the key of an explanation, under its limit. The key's requests under other
 // limits may match other rules, and pass.
-func (b *activeBan) covers(e *inspect.Explanation) bool {
-	return b.Limit == e.Limit && string(b.Key) == e.Key
+func (b *activeBan) covers(e *bodies.Explanation) bool {
+	return b.Limit == e.Limit && string(b.Key) == jatah.Key(e.Key...)
 }
 
 // addBans puts the bans before all other sentences, because a rule denies a banned key whatever its limits say. active
 // has the longest ban first.
-func addBans(all *inspect.Explanations, active []activeBan) {
+func addBans(all *bodies.Explanations, active []activeBan) {
 	for _, ban := range slices.Backward(active) {
 		all.Text = slices.Insert(all.Text, 0, ban.sentence())
 	}
@@ -75,12 +78,12 @@ func addBans(all *inspect.Explanations, active []activeBan) {
 			continue
 		}
 		ban := active[longest]
-		if ban.Left > e.RetryAfter { // the limit's first sentence would promise the next request too early
-			e.RetryAfter, e.Text = ban.Left, e.Text[1:]
+		if ban.Left > e.RetryAfter.Duration { // the limit's first sentence would promise the next request too early
+			e.RetryAfter.Duration, e.Text = ban.Left, e.Text[1:]
 		}
-		e.Verdict = inspect.VerdictDenied
-		e.Text = slices.Insert(e.Text, 0,
-			fmt.Sprintf("Banned from the requests of the rule %q, whatever this limit says. See below.", ban.Rule))
+		e.Verdict, e.BannedBy = inspect.VerdictDenied, ban.Rule
+		e.Text = slices.Insert(e.Text, 0, fmt.Sprintf("Banned from the requests of the rule %q until %s UTC, whatever "+
+			"this limit says.", ban.Rule, time.Now().Add(ban.Left).UTC().Format(time.DateTime)))
 	}
 }
 

@@ -37,6 +37,7 @@ type Explanation struct {
 	Override     *client.Override `json:"override,omitempty"` // the override that sets the quota
 	Block        *client.Override `json:"block,omitempty"`    // set if Blocked
 	Blocked      bool             `json:"blocked"`
+	BannedBy     string           `json:"banned_by,omitempty"` // the rule with the longest ban of the key
 	DryRun       bool             `json:"dry_run"`
 	Shared       bool             `json:"shared,omitempty"` // the key is the total of a parent limit
 	InUse        bool             `json:"in_use"`

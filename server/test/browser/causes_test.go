@@ -124,5 +124,16 @@ func TestABanIsOnlyOnTheCardOfItsLimit(t *testing.T) {
 	x.run(chromedp.Navigate(s.url + "?key=192.0.2.1"))
 	x.says(".explanation:first-child", `in logindenied nowBanned from the requests of the rule "sign-in"`)
 	x.says(".explanation:last-child", "in apiallowed nowThe next request passes.")
+
+	// The card has the ban's end, and lifts it.
+	x.until(`(end => Math.abs(new Date(end) - Date.now() - 48 * 3600e3) < 600e3)(
+		document.querySelector(".verdict").textContent.match(/until (.* UTC)/)[1])`)
+	x.says("#explain-note", "DELETE /v1/bans?key=192.0.2.1&rule=sign-in lifts the ban")
+	x.until(shown(".lift") + " === 1")
+	x.reportPicture("ban")
+	x.click(".explanation:first-child .lift")
+	x.click("#change-submit")
+	x.says("#explain-status", "Lifted the ban of 192.0.2.1 by the rule sign-in.")
+	x.until(shown(".lift") + ` === 0 && !document.querySelector("#explain-note").textContent.includes("bans the key")`)
 	x.clean()
 }

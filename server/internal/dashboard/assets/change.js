@@ -1,4 +1,4 @@
-// The form that blocks, raises or resets a key, or removes an override. No update of the page touches it.
+// The form that blocks, raises or resets a key, or removes an override or a ban. No update of the page touches it.
 import { el, put, toggle, focusIsLost, keyText, quota, moment, visible } from "/dashboard/format.js";
 import { getLimit, send, query, reason, ApiError } from "/dashboard/stream.js";
 import { isOwn, suggest } from "/dashboard/explain.js";
@@ -209,6 +209,20 @@ export class ChangeForm {
 	unblock(e, back) {
 		const wording = { verb: "Unblock", done: "Removed the block of", what: `${keyText(e.key)} in ${e.limit}` };
 		this.remove({ override: e.block }, back, wording);
+	}
+
+	lift(e, back) {
+		this.open(back, {
+			verb: "Lift",
+			done: "Lifted",
+			removesButton: true,
+			what: `the ban of ${keyText(e.key)} by the rule ${e.banned_by}`,
+			about: "All nodes forget the ban. The key keeps its usage, so its limits may still deny it, and ban it again.",
+			run: async () => {
+				const { missing } = await send("DELETE", "/v1/bans?" + query({ rule: e.banned_by, key: e.key }));
+				return { warnings: missing.map((node) => `${node} did not respond, and may keep the ban.`) };
+			},
+		});
 	}
 
 	// remove names the entry by the time at which it was set, so that it never removes a later one.

@@ -41,7 +41,7 @@ function verdict(e) {
 // asIdle marks the explanation of a key that has no usage, denial or block under a limit. A used-up parent would deny
 // any key, even a mistyped one, so that is no verdict on this key.
 function asIdle(e) {
-	const isKnown = e.in_use || e.denials > 0 || e.blocked;
+	const isKnown = e.in_use || e.denials > 0 || e.blocked || e.banned_by;
 	if (isKnown || e.verdict === "unknown") return e;
 	const [first, ...rest] = e.text;
 	const verdict = first.replace(/^Denied now/, "The key is not in use. A request would be denied");
@@ -239,6 +239,7 @@ export class Explanation {
 				card.querySelector(".reset").hidden = e.algorithm === "concurrency";
 				card.querySelector(".remove").hidden = !isOwn(e.override, e.key);
 				card.querySelector(".unblock").hidden = !isOwn(e.block, e.key);
+				card.querySelector(".lift").hidden = !e.banned_by;
 			},
 		);
 		if (hadFocus && focusIsLost()) $("explain-h").focus();
@@ -253,6 +254,7 @@ export class Explanation {
 		for (const [action, label] of [
 			["block", "Block"],
 			["unblock", "Unblock"],
+			["lift", "Lift ban"],
 			["raise", "Raise"],
 			["reset", "Reset"],
 			["remove", "Remove override"],
