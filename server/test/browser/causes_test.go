@@ -102,6 +102,18 @@ func TestAnInlineLimitOfAnotherNode(t *testing.T) {
 	h.clean()
 }
 
+func TestInlineLimitsCountTheKeysOfAllOwners(t *testing.T) {
+	for _, names := range [][]string{{"n1"}, {"n1", "n2", "n3"}} {
+		s := serveCluster(t, nil, names...)
+		for i := range 12 {
+			s.takeInline("7/d", fmt.Sprint("user-", i), 1)
+		}
+		x := open(t, s, 1280, "light")
+		x.reads(`[data-key="(inline)"] .keys`, "12")
+		x.clean()
+	}
+}
+
 func TestABanIsOnlyOnTheCardOfItsLimit(t *testing.T) {
 	s := serveCluster(t, nil, "n1")
 	s.define(jatah.Limit{Name: "login", Rate: jatah.PerDay(1)}, jatah.Limit{Name: "api", Rate: jatah.PerDay(100)})
