@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/jatah-io/jatah/core/fanout"
 	"github.com/jatah-io/jatah/hybrid"
@@ -36,6 +37,7 @@ type NodeStats struct {
 	Omitted int          // the number of little-used limits that did not fit into the response
 	Stats   FullStats    // in ClusterStats, without Memory, Ticks, Histogram.Fine and the maps
 	Loss    inspect.Loss // as in inspect.Info
+	Unsaved bool         // it has no state directory; an older node does not say
 }
 
 // ClusterStats collects the statistics of all members. It waits until all have responded or ctx ends, and for at most
@@ -62,7 +64,23 @@ func (col *Collector) ClusterStats(ctx context.Context) (ClusterStats, error) {
 func (col *Collector) NodeStats() NodeStats {
 	h := col.parts.Engine.Info()
 	return NodeStats{Node: col.parts.Name, Ready: col.parts.Ready() == nil, K: h.MemberCount, Stats: col.FullStats(),
-		Loss: col.parts.Engine.Loss()}
+		Loss: col.parts.Engine.Loss(), Unsaved: col.parts.State == nil}
+}
+
+// SavesNothing reports whether each peer or server says within 0.5 s that it has no state directory. Then even a
+// permanent override ends when all of them stop.
+func (col *Collector) SavesNothing(ctx context.Context) bool {
+	if col.parts.State != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+	defer cancel()
+	replies := col.parts.Topics.CallStateful(ctx, statsTopic, nil)
+	replies = slices.DeleteFunc(replies, func(r fanout.Reply) bool { return r.IsInstance })
+	return len(replies) > 0 && !slices.ContainsFunc(replies, func(r fanout.Reply) bool {
+		s, err := readStats(r.Node, r.Body)
+		return r.Err != nil || err != nil || !s.Unsaved
+	})
 }
 
 // handleStats sends this node's statistics. It ignores the request, which later versions may use.

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jatah-io/jatah/core"
 	"github.com/jatah-io/jatah/server/internal/webui"
 )
 
@@ -73,6 +74,7 @@ func (h *Handler) follow(out *http.ResponseController, w http.ResponseWriter, r 
 				seen = e.Seq
 				fr.Events = append(fr.Events, event{e.Seq, e.Time.UnixMilli(), e.Kind, e.Node, e.Text, e.Warn})
 			}
+			fr.SavesNothing = len(fr.Events) > 0 && (*core.Node)(h.node).Inspect().SavesNothing(r.Context())
 			err = send(out, w, "frame", fr)
 		}
 		for waiting := true; waiting && err == nil; {

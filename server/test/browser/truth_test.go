@@ -12,6 +12,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 // outage makes a node look killed or hung to the browser, while it is on.
@@ -246,4 +247,35 @@ func TestTheRaiseFormSaysWhatItReplaces(t *testing.T) {
 		x.says("#change-about", text)
 	}
 	x.clean()
+}
+
+func TestABlockWithoutExpiryLastsOnlyIfANodeSavesItsState(t *testing.T) {
+	s := serveCluster(t, nil, "n1", "n2")
+	s.define(jatah.Limit{Name: "api", Rate: jatah.PerDay(5)})
+	instance := testnode.Internal(s.startInstance(4, "pro")).Inspect()
+	h := hand{open(t, s, 1280, "light"), true}
+	block := func(key, hint string) {
+		h.run(chromedp.Navigate(s.url + "?key=" + key))
+		h.activate(".explanation .block")
+		h.says("#hint-for", hint)
+		h.fill("#change-for", kb.Enter)
+		h.says("#explain-status", "Blocked "+key)
+	}
+	block("ada", "empty to last until all replicas stop")
+	h.says("#explain-status .warning", "this block ends when all replicas stop")
+	h.says("#overrides .ends", "when all replicas stop")
+	if !instance.SavesNothing(t.Context()) {
+		t.Error("an instance does not know that its servers save nothing")
+	}
+
+	saver := testnode.Config{Node: "n3", Join: testnode.Addrs(1), Profile: "local", StateDir: t.TempDir(),
+		Transport: testnode.Transport(t, s.net, testnode.Addr(3))}
+	testnode.WaitReady(t, testnode.OpenServer(t, saver, testnode.ServerConfig{}))
+	h.says("#overrides .ends", "never")
+	block("bob", "empty for no expiry")
+	h.until(`!document.body.innerText.includes("replicas stop")`)
+	if instance.SavesNothing(t.Context()) {
+		t.Error("an instance does not know that a server saves its state")
+	}
+	h.clean()
 }

@@ -7,7 +7,7 @@ import { Limits, definition, plans, sources, keys, denials } from "/dashboard/li
 import { readView, addressOf } from "/dashboard/address.js";
 import { Explanation } from "/dashboard/explain.js";
 import { KeySearch } from "/dashboard/search.js";
-import { Overrides } from "/dashboard/overrides.js";
+import { Overrides, setSavesNothing } from "/dashboard/overrides.js";
 import { ChangeForm } from "/dashboard/change.js";
 
 const $ = (id) => document.getElementById(id);
@@ -173,7 +173,8 @@ function show(f) {
 	fetchDenials();
 	const l = showLimits(f);
 	if (f.events.length) {
-		// An event may tell of a new override or a new definition.
+		// An event may tell of a new override, definition or member.
+		setSavesNothing(f.saves_nothing);
 		overrides.load();
 		fetchDefinition();
 	}

@@ -2,7 +2,7 @@
 import { el, put, toggle, focusIsLost, keyText, quota, moment, visible } from "/dashboard/format.js";
 import { getLimit, send, query, reason, ApiError } from "/dashboard/stream.js";
 import { isOwn, suggest } from "/dashboard/explain.js";
-import { subject, kind, effect } from "/dashboard/overrides.js";
+import { subject, kind, effect, savesNothing } from "/dashboard/overrides.js";
 
 const $ = (id) => document.getElementById(id);
 
@@ -107,7 +107,8 @@ function doubled(text) {
 
 // report shows what a change did, with the node's warnings. It names the key that the node changed, which may be a
 // normalized address.
-function report(task, { key, override, before, after, remains, warnings = [], suggestions }) {
+function report(task, { key, override, before, after, remains, unsaved, warnings = [], suggestions }) {
+	if (unsaved) warnings.push(`No node saves its state, so this ${kind(override)} ends when all replicas stop.`);
 	const changed = key ?? override?.key;
 	const what = changed === undefined || !task.limit ? task.what : `${keyText(changed)} in ${task.limit}`;
 	const quotas = after ? ` Before: ${before}. Now: ${after}.` : "";
@@ -248,7 +249,8 @@ export class ChangeForm {
 		offer(task.fields || []);
 		input("for").value = task.span || "";
 		const example = task.span === "window" ? "window (until this window ends) or" : "such as 30m or";
-		put($("hint-for"), example + " 24h; empty for no expiry");
+		const withoutExpiry = savesNothing ? "to last until all replicas stop" : "for no expiry";
+		put($("hint-for"), `${example} 24h; empty ${withoutExpiry}`);
 		put(back.status, "");
 		put($("change-h"), `${task.verb} ${task.what}`);
 		put($("change-shared"), task.shared || "");

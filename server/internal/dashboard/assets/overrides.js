@@ -8,6 +8,13 @@ const $ = (id) => document.getElementById(id);
 
 const pageSize = 10;
 
+// savesNothing is true if no node has a state directory. Then even an entry without expiry has an end.
+export let savesNothing = false;
+
+export function setSavesNothing(isSo) {
+	savesNothing = Boolean(isSo);
+}
+
 // subject says which keys an override is for.
 export function subject(o) {
 	if (o.key !== undefined) return keyText(o.key);
@@ -110,6 +117,7 @@ function update(tr, o) {
 	fill(".gets", effect(o), o.unused ? "no effect: " + o.unused : "");
 	tr.querySelector(".gets").firstChild.className = o.block ? "chip bad" : "";
 	if (o.until) fill(".ends", "in " + duration(Math.max(0, new Date(o.until) - Date.now())), moment(o.until));
+	else if (savesNothing) fill(".ends", "when all replicas stop", "no node saves its state");
 	else fill(".ends", "never", "");
 	fill(".by", visible(o.note || "–"), visible(`${o.by ? "by " + o.by : "set"} at ${moment(o.at)}`));
 }
