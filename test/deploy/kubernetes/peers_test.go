@@ -45,19 +45,32 @@ func TestMinimalPeers(t *testing.T) {
 	t.Parallel()
 	n := newNamespace(t)
 	load := n.loadAsInTheGuide("peers-minimal.yaml", "daily:1")
-	change := func(command string, replicas int) func() {
-		return func() {
-			n.run(command)
-			n.awaitPeers(replicas)
-		}
-	}
 	n.operate(load, []step{
 		{"install", func() { n.awaitPeers(2) }},
-		{"update two", change(`kubectl rollout restart deployment/hello`, 2)},
-		{"scale from two to four", change(`kubectl scale deployment/hello --replicas 4`, 4)},
+		{"update two", n.changePeers(`kubectl rollout restart deployment/hello`, 2)},
+		{"scale from two to four", n.changePeers(`kubectl scale deployment/hello --replicas 4`, 4)},
 		// From four replicas on, the default strategy stops a pod before its replacement is ready.
-		{"update four", change(`kubectl rollout restart deployment/hello`, 4)},
-		{"scale from four to one", change(`kubectl scale deployment/hello --replicas 1`, 1)},
+		{"update four", n.changePeers(`kubectl rollout restart deployment/hello`, 4)},
+		{"scale from four to one", n.changePeers(`kubectl scale deployment/hello --replicas 1`, 1)},
+	})
+}
+
+// TestMinimalPeersScaleToEight grows peers-minimal.yaml until most pods stand by, and shrinks it again, under load.
+func TestMinimalPeersScaleToEight(t *testing.T) {
+	t.Parallel()
+	n := newNamespace(t)
+	load := n.loadAsInTheGuide("peers-minimal.yaml", "daily:1")
+	n.operate(load, []step{
+		{"install", func() { n.awaitPeers(2) }},
+		{"scale from two to eight", n.changePeers(`kubectl scale deployment/hello --replicas 8`, 8)},
+		{"five stand by", func() {
+			// The admin port of this manifest is on loopback, and has no tokens.
+			cluster := `env -u JATAH_TOKEN jatah cluster --addr ` + n.forward("deployment/hello", "9090")
+			n.await(cluster+` | grep -c standby`, "^5$")
+			n.await(cluster+` --json | grep -o '"zone":' | wc -l`, "^8$")
+		}},
+		// Six pods leave at once, and all three owners may be among them.
+		{"scale from eight to two", n.changePeers(`kubectl scale deployment/hello --replicas 2`, 2)},
 	})
 }
 
@@ -107,6 +120,14 @@ func (n *namespace) loadAsInTheGuide(manifest, image string) (load func(string) 
 		kubectl expose service hello-seed --name hello --port 80 --target-port 8090`, image, oneProxy, manifest))
 	_, load = n.start(`kubectl exec -i load -- /probe load http://hello/`)
 	return load
+}
+
+// changePeers returns a step that runs a command, and waits until so many peers run.
+func (n *namespace) changePeers(command string, replicas int) func() {
+	return func() {
+		n.run(command)
+		n.awaitPeers(replicas)
+	}
 }
 
 func (n *namespace) awaitPeers(replicas int) {
