@@ -30,19 +30,23 @@ func (s *server) inventKeys(limit string, keyBytes int) (stored int) {
 	return 0
 }
 
-// The container has 1.25 × max_memory + 150 MiB, as the guide to deployment says.
+// The container has 1.25 × max_memory + 150 MiB, as the guide to deployment says, or else the default shrinks. A test
+// cannot make a cgroup, so the server learns of a small container by GOMEMLIMIT, which is 40 MiB lower.
 func TestAFloodedServerRunsAndRestartsInItsContainer(t *testing.T) {
 	needProcesses(t) // alone: a server reads and writes hundreds of megabytes
 	program := buildProgram(t, "cmd/jatah")
 	for name, c := range map[string]struct {
 		args                           []string
 		keyBytes, leastKeys, container int
+		goMemLimit                     string
 	}{
-		"defaults and UUIDs":     {nil, 36, 1 << 20, 710},
-		"defaults and long keys": {nil, 1000, 350_000, 710},
-		"256 MiB and digests":    {[]string{"--max-memory", "256MiB"}, 64, 1_900_000, 470},
+		"defaults and UUIDs":     {nil, 36, 1 << 20, 710, ""},
+		"defaults and long keys": {nil, 1000, 350_000, 710, ""},
+		"256 MiB and digests":    {[]string{"--max-memory", "256MiB"}, 64, 1_900_000, 470, ""},
+		"a small container":      {nil, 64, 300_000, 128, "88MiB"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Setenv("GOMEMLIMIT", c.goMemLimit)
 			args := slices.Concat([]string{"serve", "--log-format", "json", "--http", "127.0.0.1:0",
 				"--state-dir", t.TempDir(), "--limit", "flooded=1/day", "--limit", "other=100/min"}, c.args)
 			for _, run := range []string{"first", "second"} {
