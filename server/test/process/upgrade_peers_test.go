@@ -14,11 +14,10 @@ import (
 
 	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/internal/lib/proc"
-	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/proctest"
 )
 
-// startPeer runs a build of examples/production as node i. It has no state file, so only handoffs keep its counts.
+// startPeer runs a build of examples/production as node i.
 func (u *mixedCluster) startPeer(i int, program string) {
 	limits := configFile(u.T, fmt.Sprintf(`limits:
   - {name: quota, rate: 1/d, burst: %d}
@@ -28,9 +27,10 @@ func (u *mixedCluster) startPeer(i int, program string) {
 `, quotaBurst, smallBurst))
 	p := proctest.Start(u.T, proc.Spec{Program: program,
 		Args: []string{"-http", "127.0.0.1:0", "-admin", u.admins[i], "-limits", limits},
-		Env: append(proctest.WithoutSettings(os.Environ()), fmt.Sprint("JATAH_NODE=n", i+1), "JATAH_STATE_DIR=none",
-			"JATAH_CLUSTER_BIND="+u.binds[i], "JATAH_CLUSTER_JOIN="+strings.Join(u.binds, ","),
-			fmt.Sprint("JATAH_CLUSTER_ZONE=zone-", i%3), "JATAH_CLUSTER_FORWARD_TIMEOUT=5s", "JATAH_TRUSTED_PROXIES=none")})
+		Env: slices.Concat(proctest.WithoutSettings(os.Environ()), u.peerEnv(i, program), []string{
+			fmt.Sprint("JATAH_NODE=n", i+1), "JATAH_CLUSTER_BIND=" + u.binds[i],
+			"JATAH_CLUSTER_JOIN=" + strings.Join(u.binds, ","), "JATAH_CLUSTER_FORWARD_TIMEOUT=5s",
+			"JATAH_TRUSTED_PROXIES=none"})})
 	n := &u.nodes[i]
 	n.server = &server{Process: p, t: u.T, web: http.DefaultClient, http: u.admins[i]}
 	n.api = n.client()
@@ -45,29 +45,69 @@ func (u *mixedCluster) owners() int {
 	return len(slices.DeleteFunc(view.Members, func(m bodies.Member) bool { return m.Partitions == 0 }))
 }
 
-// lastWithoutStandbys is the last release in which every peer owns keys.
-const lastWithoutStandbys = "01210f00dcef391f0469fa26d3f27827611411b9"
+// lastWithStandbyVolumes is the last release in which a peer with a state directory may stand by.
+const lastWithStandbyVolumes = "e966ea03443928bde58f4cae9815983565cc1dea"
 
-// The previous release would place keys on standbys. So they appear only when its last peer has gone, and must own keys
-// again before the first one is back.
 func TestAnUpgradeOfManyPeersAndItsRollbackLoseNothing(t *testing.T) {
-	besideOthers(t) // it mostly waits, because a leader of that release delays each join of this one by 2 s
+	besideOthers(t) // it mostly waits
 	const peers, example = 8, "examples/production"
-	previous := filepath.Join(proctest.BuildCommit(t, "../../..", lastWithoutStandbys, "./"+example), "production")
+	previous := filepath.Join(proctest.BuildCommit(t, "../../..", lastWithStandbyVolumes, "./"+example), "production")
 	current := buildProgram(t, example)
-	addresses := proctest.Addresses(t, 2*peers)
-	u := newMixedCluster(t, addresses[:peers], 0)
-	u.admins, u.pause, u.perMix = addresses[peers:], 40*time.Millisecond, 2*quotaKeys
+	newPeers := func(t *testing.T) *mixedCluster {
+		addresses := proctest.Addresses(t, 2*peers)
+		u := newMixedCluster(t, addresses[:peers], 0)
+		u.admins, u.pause, u.perMix = addresses[peers:], 40*time.Millisecond, 2*quotaKeys
+		return u
+	}
+
+	t.Run("with state directories", func(t *testing.T) {
+		u := newPeers(t)
+		u.peerEnv = func(i int, _ string) []string {
+			return []string{"JATAH_STATE_DIR=" + filepath.Join(u.dir, fmt.Sprint(i)),
+				fmt.Sprint("JATAH_CLUSTER_EXPECT=", peers), fmt.Sprint("JATAH_CLUSTER_ZONE=zone-", i%3)}
+		}
+		u.upgradeAndRollBack(previous, current, peers)
+		u.survives("upgrade-by-files", func() {
+			u.stopAll()
+			u.startAll(current)
+		})
+		u.survives("rollback-by-files", func() {
+			u.stopAll()
+			u.startAll(previous)
+		})
+		u.stopAll()
+	})
+
+	// Only handoffs keep the counts. The upgrade also adds zones, with names that the previous release would reject.
+	t.Run("without state directories", func(t *testing.T) {
+		u := newPeers(t)
+		u.peerEnv = func(i int, program string) []string {
+			env := []string{"JATAH_STATE_DIR=none"}
+			if program == current {
+				env = append(env, fmt.Sprintf("JATAH_CLUSTER_ZONE=%0253d", i%3))
+			}
+			return env
+		}
+		u.upgradeAndRollBack(previous, current, 3)
+		u.stopAll()
+	})
+}
+
+// upgradeAndRollBack starts peers of the previous release, of which three own keys. After the upgrade, so many do.
+func (u *mixedCluster) upgradeAndRollBack(previous, current string, owners int) {
+	awaitOwners := func(n int) {
+		defer u.load()()
+		wait(u.T, fmt.Sprint(n, " owners"), func() bool { return u.owners() == n })
+	}
 	u.startAll(previous)
+	awaitOwners(3)
 	u.survives("upgrade", func() {
 		u.roll(current)
-		defer u.load()()
-		wait(t, "five standbys", func() bool { return u.owners() == 3 })
+		awaitOwners(owners)
 	})
-	u.survives("rollback", func() { u.roll(previous) })
-	expect.Equal(t, "owners after the rollback", u.owners(), peers)
+	u.survives("rollback", func() {
+		u.roll(previous)
+		awaitOwners(3)
+	})
 	u.wantSmallQuotasExact()
-	for i := range u.nodes {
-		u.stop(i)
-	}
 }
