@@ -13,7 +13,7 @@ import (
 )
 
 // lines returns the lines of a header, whose name is canonical. It includes Host, which net/http stores separately.
-func (q *Request) lines(name string) []string {
+func (q *matcher) lines(name string) []string {
 	if name == "Host" {
 		return []string{q.Host}
 	}
@@ -26,7 +26,7 @@ func (q *Request) lines(name string) []string {
 }
 
 // aliasLines returns the lines of X_Api_Key and X.Api.Key for the name X-Api-Key, and the reverse.
-func (q *Request) aliasLines(name string) (lines []string) {
+func (q *matcher) aliasLines(name string) (lines []string) {
 	if !q.aliasesRead {
 		q.aliasesRead = true
 		for alias := range q.Header {
@@ -49,7 +49,7 @@ func (q *Request) aliasLines(name string) (lines []string) {
 }
 
 // anyLine reports whether a line of a header passes a test. If another line fails, the application may read that one.
-func (q *Request) anyLine(name string, passes func(line string) bool) bool {
+func (q *matcher) anyLine(name string, passes func(line string) bool) bool {
 	lines := q.lines(name)
 	if !slices.ContainsFunc(lines, passes) {
 		return false
@@ -59,7 +59,7 @@ func (q *Request) anyLine(name string, passes func(line string) bool) bool {
 }
 
 // headerValue returns the value of a header in the current variant, or "".
-func (q *Request) headerValue(name string) string {
+func (q *matcher) headerValue(name string) string {
 	values := make([]string, 0, 3)
 	for _, line := range q.lines(name) {
 		values = appendDistinct(values, normalizeHeader(name, line))
@@ -93,7 +93,7 @@ func normalizeHost(host string) string {
 }
 
 // cookies returns the values of a cookie in the current variant. net/http skips cookies that other servers accept.
-func (q *Request) cookies(name string) iter.Seq[string] {
+func (q *matcher) cookies(name string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for _, line := range q.Header["Cookie"] {
 			for pair := range strings.SplitSeq(line, ";") {
@@ -110,7 +110,7 @@ func (q *Request) cookies(name string) iter.Seq[string] {
 }
 
 // cookie returns the value of a cookie in the current variant, or "".
-func (q *Request) cookie(name string) string {
+func (q *matcher) cookie(name string) string {
 	values := make([]string, 0, 3)
 	for value := range q.cookies(name) {
 		values = appendDistinct(values, value)
@@ -119,7 +119,7 @@ func (q *Request) cookie(name string) string {
 }
 
 // hasCookie reports whether a cookie has a value. If it is also sent empty, the application may read that one.
-func (q *Request) hasCookie(name string) bool {
+func (q *matcher) hasCookie(name string) bool {
 	var filled, empty bool
 	for value := range q.cookies(name) {
 		filled = filled || value != ""
@@ -132,7 +132,7 @@ func (q *Request) hasCookie(name string) bool {
 }
 
 // isCookie compares the names of cookies. ASP.NET ignores their case.
-func (q *Request) isCookie(want, have string) bool {
+func (q *matcher) isCookie(want, have string) bool {
 	if want == have {
 		return true
 	}

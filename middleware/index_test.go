@@ -98,7 +98,7 @@ func (m ruleMaker) ruleSet(t *testing.T, n *jatah.Node, check func(*RuleSet, *ru
 }
 
 // request returns a function that makes equal requests.
-func (m ruleMaker) request(t *testing.T) func(*RuleSet) *Request {
+func (m ruleMaker) request(t *testing.T) func(*RuleSet) *matcher {
 	target := m.path("a", "b", "B", "s", "a.b", "x")
 	if m.IntN(2) == 0 {
 		target = m.path("a", "A", "b", "ſ", "a.b", "A.B.c", "b.json", "b%20", "", ".", "..", "a;x", "a%2Fb", `a\b`, "%ff")
@@ -118,13 +118,13 @@ func (m ruleMaker) request(t *testing.T) func(*RuleSet) *Request {
 	for m.IntN(10) == 0 {
 		only = append(only, fmt.Sprint("r", m.IntN(10)))
 	}
-	return func(rs *RuleSet) *Request {
+	return func(rs *RuleSet) *matcher {
 		q, err := rs.NewRequest(t.Context(), method, host, target, peer, header)
 		if err != nil {
 			t.Fatal(err)
 		}
-		q.only, q.watched = only, watched == 0
-		return q
+		q.Only(only...)
+		return &matcher{Request: q, watched: watched == 0}
 	}
 }
 
@@ -147,7 +147,7 @@ func linear(rules []*rule, names []string) *index {
 }
 
 // outcome describes all that the searches for a request find.
-func outcome(q *Request) (all []string) {
+func outcome(q *matcher) (all []string) {
 	describe := func(m match) {
 		if m.rule != nil {
 			all = append(all, fmt.Sprintf("%s: %v", m.rule.Name, m.err))

@@ -15,7 +15,7 @@ func ReportSuccess(ctx context.Context) {
 			return
 		}
 		if v := c.verdict; v != nil && v.work != nil {
-			v.work.request.succeeded.Store(true)
+			v.work.matcher.succeeded.Store(true)
 		}
 		ctx = c.Context
 	}

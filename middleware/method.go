@@ -15,7 +15,7 @@ var (
 )
 
 // method returns the method in the current variant.
-func (q *Request) method() string {
+func (q *matcher) method() string {
 	overrides := q.methodOverrides()
 	if len(overrides) > 1 {
 		q.readErr = errOverrides
@@ -30,7 +30,7 @@ func (q *Request) method() string {
 }
 
 // methodOverrides returns the distinct method overrides in the headers and the query, in upper case.
-func (q *Request) methodOverrides() []string {
+func (q *matcher) methodOverrides() []string {
 	if q.overridesRead {
 		return q.overrides
 	}
@@ -54,7 +54,7 @@ func (q *Request) methodOverrides() []string {
 }
 
 // methodKey returns the method as a part of a key.
-func (q *Request) methodKey() string {
+func (q *matcher) methodKey() string {
 	switch m := strings.ToUpper(q.method()); m {
 	case http.MethodHead:
 		return http.MethodGet

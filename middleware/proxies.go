@@ -63,7 +63,7 @@ func (rs *RuleSet) fallsBackToAddress(r *rule) bool {
 // checkHiddenClient logs the first request that is counted by the address of a proxy. If only such counts have denied
 // the request, it turns the denial into an error, because the visitor may not have sent anything before.
 func (v *Verdict) checkHiddenClient() {
-	rs, q := v.set, v.work.request
+	rs, q := v.set, v.work.matcher
 	nothingToDo := v.OK && rs.loggedHiddenClient.Load()
 	if nothingToDo || v.rule.DryRun || !q.resolved || !rs.client.HidesClient(q.client, q.Header) {
 		return

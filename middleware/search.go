@@ -55,11 +55,11 @@ func (c *candidates) after(position int) (first *rule) {
 }
 
 // rules returns the rules of a search that may match in the current variant, in order.
-func (q *Request) rules(s search) iter.Seq[*rule] {
+func (q *matcher) rules(s search) iter.Seq[*rule] {
 	return func(yield func(*rule) bool) { q.yieldRules(s, yield) }
 }
 
-func (q *Request) yieldRules(s search, yield func(*rule) bool) {
+func (q *matcher) yieldRules(s search, yield func(*rule) bool) {
 	if s.dryRun == nil && len(q.set.enforced) <= fewRules { // as in most rule sets
 		for _, r := range q.set.enforced {
 			if !yield(r) {
@@ -88,7 +88,7 @@ func (q *Request) yieldRules(s search, yield func(*rule) bool) {
 }
 
 // lookUp adds the candidates in an index for the current variant.
-func (q *Request) lookUp(c *candidates, x *index) {
+func (q *matcher) lookUp(c *candidates, x *index) {
 	if len(q.only) > 0 {
 		for _, name := range q.only {
 			c.add(x.byName[name])
@@ -103,7 +103,7 @@ func (q *Request) lookUp(c *candidates, x *index) {
 
 // probe calls read, and undoes what that has recorded. It reports whether read has recorded an ambiguity, and whether
 // it has found the request unreadable.
-func (q *Request) probe(read func()) (records, fails bool) {
+func (q *matcher) probe(read func()) (records, fails bool) {
 	known, exempting := len(q.variants.ambiguities), q.exempting
 	q.readErr = nil
 	read()
@@ -116,7 +116,7 @@ func (q *Request) probe(read func()) (records, fails bool) {
 	return records, fails
 }
 
-func (q *Request) lookUpFork(c *candidates, f *fork) {
+func (q *matcher) lookUpFork(c *candidates, f *fork) {
 	c.add(f.rest)
 	if f.paths != nil {
 		q.lookUpPaths(c, f.paths)
@@ -129,7 +129,7 @@ func (q *Request) lookUpFork(c *candidates, f *fork) {
 	}
 }
 
-func (q *Request) lookUpBranch(c *candidates, b *branch) {
+func (q *matcher) lookUpBranch(c *candidates, b *branch) {
 	if len(b.rules) <= fewRules {
 		c.add(b.rules)
 		return
@@ -147,7 +147,7 @@ func (q *Request) lookUpBranch(c *candidates, b *branch) {
 	}
 }
 
-func (q *Request) lookUpHeader(c *candidates, h *headerNode) {
+func (q *matcher) lookUpHeader(c *candidates, h *headerNode) {
 	var seen []string
 	q.readErr = nil
 	lines := q.lines(h.name)
@@ -170,7 +170,7 @@ func (q *Request) lookUpHeader(c *candidates, h *headerNode) {
 	}
 }
 
-func (q *Request) lookUpPaths(c *candidates, root *pathNode) {
+func (q *matcher) lookUpPaths(c *candidates, root *pathNode) {
 	var path string
 	if records, fails := q.probe(func() { path = q.path() }); records || fails {
 		c.add(root.rules)
@@ -187,7 +187,7 @@ func (q *Request) lookUpPaths(c *candidates, root *pathNode) {
 }
 
 // lookUpElements adds the candidates at and below n. p is the rest of the path, if it has more elements.
-func (q *Request) lookUpElements(c *candidates, n *pathNode, p string, more bool) {
+func (q *matcher) lookUpElements(c *candidates, n *pathNode, p string, more bool) {
 	for _, b := range n.branches {
 		q.lookUpBranch(c, b)
 	}

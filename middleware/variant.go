@@ -36,7 +36,7 @@ type variants struct {
 	ambiguities []ambiguity // in the order in which they were found
 	current     int         // bit i is set if the variant assumes ambiguities[i]
 
-	path, exemptPath cachedPath // in the current variant; see Request.exempting
+	path, exemptPath cachedPath // in the current variant; see matcher.exempting
 }
 
 // choose makes a variant the current one.
@@ -62,7 +62,7 @@ func (r *variants) bit(a ambiguity) int {
 
 // assumes reports whether the current variant takes the reading a, such as ignoresCase. The first call records the
 // ambiguity, so that a later variant tries the other reading.
-func (q *Request) assumes(a ambiguity) bool {
+func (q *matcher) assumes(a ambiguity) bool {
 	r := &q.variants
 	if r.bit(a) == 0 {
 		if !q.withinBudget(len(r.ambiguities) + 1) {
@@ -75,7 +75,7 @@ func (q *Request) assumes(a ambiguity) bool {
 }
 
 // withinBudget reports whether the request is short enough to be matched with n ambiguities.
-func (q *Request) withinBudget(n int) bool {
+func (q *matcher) withinBudget(n int) bool {
 	return n <= maxAmbiguities && normalize.WithinBudget(q.Path, n) && q.size() <= maxReadBytes>>n
 }
 
@@ -83,7 +83,7 @@ var errTooManyVariants = fmt.Errorf("%w: it is too ambiguous: "+
 	"send a plain path, and each header once", ErrRequest)
 
 // size returns the bytes of the target and the headers.
-func (q *Request) size() int {
+func (q *matcher) size() int {
 	if q.bytes > 0 {
 		return q.bytes
 	}
@@ -98,7 +98,7 @@ func (q *Request) size() int {
 
 // oneOf returns the current variant's choice among the different values of a header, cookie or field. Some applications
 // take the first value, and others the last.
-func (q *Request) oneOf(kind, name string, values []string) string {
+func (q *matcher) oneOf(kind, name string, values []string) string {
 	if len(values) == 0 {
 		return ""
 	}
@@ -120,7 +120,7 @@ func appendDistinct(values []string, value string) []string {
 }
 
 // highestPathCost returns the highest cost of the path over all its variants.
-func (q *Request) highestPathCost(cost func(path string) int64) (highest int64, err error) {
+func (q *matcher) highestPathCost(cost func(path string) int64) (highest int64, err error) {
 	q.variants = variants{}
 	q.readErr = nil
 	for more := true; more; more = q.variants.next() {
