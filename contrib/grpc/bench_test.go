@@ -13,14 +13,13 @@ import (
 	"github.com/jatah-io/jatah"
 	jatahgrpc "github.com/jatah-io/jatah/contrib/grpc"
 	"github.com/jatah-io/jatah/middleware"
-	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 // BenchmarkUnaryServer calls the interceptor without a server, under one limit by address.
 func BenchmarkUnaryServer(b *testing.B) {
 	for _, fields := range []int{3, 30} {
 		b.Run(fmt.Sprint("fields=", fields), func(b *testing.B) {
-			node := testnode.Start(b, testnode.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerMinute(1e8)})
+			node := start(b, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerMinute(1e8)})
 			byAddress := forAll(node, "api")
 			byAddress[0].Limits[0].Key = middleware.ByIP
 			rules, err := middleware.New(node, middleware.Config{Rules: byAddress})

@@ -12,11 +12,10 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/middleware"
-	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 func TestTheNodesProxiesFindTheCaller(t *testing.T) {
-	node := testnode.Start(t, testnode.Config{TrustedProxies: []string{"1"}})
+	node := start(t, jatah.Config{TrustedProxies: []string{"1"}})
 	api := node.MustDefine(jatah.Limit{Name: "api", Rate: jatah.PerDay(2)})
 	rules := []middleware.Rule{{Limits: []middleware.RuleLimit{{Limiter: api, Key: middleware.ByIP}}}}
 	client := serve(t, node, &service{}, rules)
@@ -39,7 +38,7 @@ func TestTheNodesProxiesFindTheCaller(t *testing.T) {
 // A REST gateway in the same process dials the server through bufconn, which has no address.
 func TestAGatewayInTheProcessIsAProxy(t *testing.T) {
 	for proxies, want := range map[string]codes.Code{"": codes.Internal, "unix": codes.OK} {
-		node := testnode.Start(t, testnode.Config{TrustedProxies: strings.Fields(proxies)})
+		node := start(t, jatah.Config{TrustedProxies: strings.Fields(proxies)})
 		api := node.MustDefine(jatah.Limit{Name: "api", Rate: jatah.PerDay(1)})
 		rules := []middleware.Rule{{Limits: []middleware.RuleLimit{{Limiter: api, Key: middleware.ByIP}}}}
 		client := serve(t, node, &service{}, rules)
