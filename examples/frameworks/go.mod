@@ -9,7 +9,10 @@ require (
 	github.com/go-chi/httprate v0.16.1
 	github.com/go-redis/redis_rate/v10 v10.0.1
 	github.com/gofiber/fiber/v3 v3.7.0
-	github.com/jatah-io/jatah v0.0.0
+	github.com/jatah-io/jatah v0.1.0
+	github.com/jatah-io/jatah/contrib/echo v0.0.0
+	github.com/jatah-io/jatah/contrib/fiber v0.0.0
+	github.com/jatah-io/jatah/contrib/gin v0.0.0
 	github.com/labstack/echo/v5 v5.5.0
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/sethvargo/go-limiter v1.3.0
@@ -87,4 +90,9 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 )
 
-replace github.com/jatah-io/jatah => ../..
+replace (
+	github.com/jatah-io/jatah => ../..
+	github.com/jatah-io/jatah/contrib/echo => ../../contrib/echo
+	github.com/jatah-io/jatah/contrib/fiber => ../../contrib/fiber
+	github.com/jatah-io/jatah/contrib/gin => ../../contrib/gin
+)

@@ -75,6 +75,14 @@ func TestAllFilesNameOneVersion(t *testing.T) {
 	}
 }
 
+func TestEveryNestedModuleIsTestedCheckedAndTagged(t *testing.T) {
+	for _, folder := range nestedModules(t) {
+		find(t, ".ci/run", `nested=\(.*(`+folder+`)\b`)
+		find(t, ".goreleaser.yaml", `\.ci/vulnerabilities .*(`+folder+`)\b`)
+		find(t, ".goreleaser.yaml", `refs/tags/(`+folder+`)/`)
+	}
+}
+
 func TestTheWorkflowUsesTheGoreleaserThatIsTested(t *testing.T) {
 	tested := find(t, ".ci/run", `readonly goreleaser=(\S+)`)
 	used := find(t, ".github/workflows/release.yml", ` version: v(\S+)`)

@@ -166,7 +166,8 @@ func TestUsersCanFetchARelease(t *testing.T) {
 	for _, folder := range nestedModules(t) {
 		nested := module + "/" + folder
 		user.dir = t.TempDir()
-		user.run(t, fmt.Sprintf("go mod init hello && go get %s@%s && go build %[1]s", nested, released))
+		write(t, filepath.Join(user.dir, "hello.go"), fmt.Sprintf("package hello\n\nimport _ %q\n", nested))
+		user.run(t, fmt.Sprintf("go mod init hello && go get %s@%s && go mod tidy && go build", nested, released))
 		user.expect(t, "go list -m "+module, module+" "+released)
 	}
 }
