@@ -16,10 +16,12 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/core/inspector/display"
 	"github.com/jatah-io/jatah/httpapi/bodies"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 const clusterHelp = `Shows the members, their partitions and leases, and the leader.
-This is the view of one node. Other instances and sidecars are only counted; --json lists them.`
+This is the view of one node. Other instances and sidecars, and the members that have left, are only
+summed up; --json lists them.`
 
 func clusterCommand() *cobra.Command {
 	var node api
@@ -55,7 +57,15 @@ func printCluster(w io.Writer, v bodies.Cluster) {
 	}
 	fmt.Fprintln(tab, first+"\tSTATE\tCLUSTER\tHTTP\tPARTITIONS\tROLE\tLEASE\tVERSION")
 	instances := map[string]int{} // by version
-	for _, m := range v.Members {
+	var left []string
+	runningFirst := func(a, b bodies.Member) int {
+		return display.TrueFirst(a.State == inspect.Alive, b.State == inspect.Alive)
+	}
+	for _, m := range slices.SortedStableFunc(slices.Values(v.Members), runningFirst) {
+		if m.State == inspect.Left {
+			left = append(left, m.Name)
+			continue
+		}
 		if m.IsInstance {
 			instances[m.Version]++
 			if !m.Self {
@@ -70,7 +80,7 @@ func printCluster(w io.Writer, v bodies.Cluster) {
 			name += "\t" + cmp.Or(m.Zone, "-")
 		}
 		state := m.State
-		if !m.Since.IsZero() && m.State != "alive" {
+		if !m.Since.IsZero() && m.State != inspect.Alive {
 			state += " since " + m.Since.Format(time.RFC3339)
 		}
 		lease := "no"
@@ -84,6 +94,9 @@ func printCluster(w io.Writer, v bodies.Cluster) {
 	for _, version := range slices.Sorted(maps.Keys(instances)) {
 		fmt.Fprintf(w, "%s, version %s\n", display.Plural(instances[version], "instance"), cmp.Or(version, "unknown"))
 	}
+	if len(left) > 0 {
+		fmt.Fprintf(w, "%s left in the last ten minutes: %s\n", display.Plural(len(left), "member"), display.List(left))
+	}
 }
 
 // describeView describes the membership view and its leader.
@@ -92,10 +105,9 @@ func describeView(v bodies.Cluster) string {
 	case v.Lease.Duration == client.Never:
 		return "it runs alone"
 	case v.Epoch == 0:
-		return "it is in no membership view"
+		return "it has not joined a cluster"
 	}
-	members := display.Plural(v.K, "member")
-	return fmt.Sprintf("%s in epoch %d, leader %s", members, v.Epoch, cmp.Or(v.Leader, "unknown"))
+	return fmt.Sprintf("%s, leader %s", display.Plural(v.K, "member"), cmp.Or(v.Leader, "unknown"))
 }
 
 func roleOf(m bodies.Member, leader string) string {
@@ -104,8 +116,10 @@ func roleOf(m bodies.Member, leader string) string {
 		return "instance, on its own"
 	case m.IsInstance:
 		return "instance"
+	case !m.InView && m.State == inspect.Alive:
+		return "waiting to join"
 	case !m.InView:
-		return "not in the view"
+		return "none"
 	case m.Leaving:
 		return "leaving"
 	}
@@ -115,8 +129,6 @@ func roleOf(m bodies.Member, leader string) string {
 	}
 	if m.Name == leader {
 		return role + ", leader"
-	} else if m.Voter {
-		return role + ", voter"
 	}
 	return role
 }
