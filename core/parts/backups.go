@@ -90,7 +90,7 @@ func (p *Parts) checkBackups(ctx context.Context, confirmed map[string]uint64) e
 		case err != nil:
 			return fmt.Errorf("%s does not respond", member)
 		case status.Epoch != own.Epoch:
-			return fmt.Errorf("%s has a different membership view", member)
+			return fmt.Errorf("%s and this node do not agree on the members yet", member)
 		case status.UnderReplicated > 0:
 			return fmt.Errorf("%s has %d under-replicated partitions", member, status.UnderReplicated)
 		}

@@ -137,5 +137,5 @@ func (p *Parts) whyNotJoined() error {
 			"most seeds do not answer yet; start the other nodes, or correct Config.Join "+
 				"(cluster.join). Without an answer this node starts its own cluster after Config.Grace")
 	}
-	return nodeerr.Explain(nodeerr.ErrNotReady, "waiting to be added to the membership view")
+	return nodeerr.Explain(nodeerr.ErrNotReady, "waiting for the leader to admit this node")
 }

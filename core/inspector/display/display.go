@@ -26,7 +26,7 @@ func List(names []string) string {
 	}
 }
 
-// Plural returns, for example, "1 voter" or "2 voters".
+// Plural returns, for example, "1 node" or "2 nodes".
 func Plural[N int | int64 | uint64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun

@@ -39,7 +39,7 @@ func (m *Members) LongestRoundTrip() time.Duration { return m.longestRoundTrip.L
 // escrow from them. So it also counts the Farthest that each owner reports in its heartbeats. A standby does the same,
 // because it measures another standby only when they meet, and would remember a slow start for ever.
 func (m *Members) FindFarthest(now clock.Instant) {
-	var farthest, shortest time.Duration
+	var farthest, longest, shortest time.Duration
 	var slowest *Peer
 	standsBy := m.Self.standby.Load()
 	for _, p := range m.Routes().watchable {
@@ -48,7 +48,8 @@ func (m *Members) FindFarthest(now clock.Instant) {
 			continue
 		}
 		trip := p.RoundTrip()
-		if trip > slowest.RoundTrip() {
+		longest = max(longest, trip)
+		if trip > slowest.RoundTrip() && !m.onlyThrottled(p) {
 			slowest = p
 		}
 		if trip > 0 && !p.IsInstance {
@@ -64,10 +65,17 @@ func (m *Members) FindFarthest(now clock.Instant) {
 		}
 	}
 	m.Farthest.Store(min(farthest, roundtrip.Longest(m.wan.Load())))
-	m.longestRoundTrip.Store(slowest.RoundTrip())
+	m.longestRoundTrip.Store(longest)
 	m.shortestRoundTrip.Store(shortest)
 	m.slowest.Store(slowest)
 	m.warnOfDistance(slowest, now)
+}
+
+// onlyThrottled reports whether a CPU limit explains a round trip that would otherwise be too long. Timeouts allow for
+// that limit, so there is nothing to report unless a request has been late.
+func (m *Members) onlyThrottled(p *Peer) bool {
+	excess := p.RoundTrip() - m.Distance(p)
+	return excess > 0 && excess <= m.CPUPeriod(p) && p.LateRequests.Load() == 0
 }
 
 // warnOfDistance logs if the round trip to p is longer than timeouts allow for. p may be nil.
@@ -77,8 +85,11 @@ func (m *Members) warnOfDistance(p *Peer, now clock.Instant) {
 		return
 	}
 	m.distanceLoggedAt = now
-	m.cfg.Log.Warn("the round trip to a member is longer than timeouts allow for, so the fallback may decide, "+
-		"and a slow instance may get no escrow; "+
+	effect := "the fallback may decide"
+	if p.IsInstance {
+		effect += ", and more requests of that instance may wait for an owner"
+	}
+	m.cfg.Log.Warn("the round trip to a member is longer than timeouts allow for, so "+effect+"; "+
 		"look for an overloaded node, or if the nodes are far apart, "+
 		"set cluster.profile (Config.Profile) to wan on all of them",
 		"member", p.Name, "round_trip", p.RoundTrip().Round(time.Millisecond))

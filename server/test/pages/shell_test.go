@@ -233,7 +233,7 @@ var overloaded = regexp.MustCompile(`was paused|round trip|answers late|cannot r
 
 // checkHealthyLog checks that a reader who looks for errors in a page's jatah.log finds none.
 func checkHealthyLog(t *testing.T, log string) {
-	if !strings.Contains(log, "member joined") {
+	if !strings.Contains(log, "started as a peer") {
 		t.Errorf("jatah.log lacks the lines of the nodes: %q", log)
 	}
 	for line := range strings.Lines(strings.TrimSpace(log)) {

@@ -68,6 +68,9 @@ func (ch *Checker) Doctor(ctx context.Context) (inspect.Diagnosis, error) {
 		wg.Go(func() { w.info = ch.members.ClusterInfo(ctx) })
 	}
 	w.debts = ch.peekDebts(ctx)
+	if changes, _ := ch.overrides.DescribeChanges(false); changes != "" && ch.stats.SavesNothing(ctx) {
+		w.unsaved = changes
+	}
 	wg.Wait()
 	if !ch.parts.IsInstance {
 		w.info = ch.members.Info()

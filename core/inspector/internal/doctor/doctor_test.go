@@ -129,9 +129,9 @@ func TestFindingsOfANode(t *testing.T) {
 		}, "", false, ""},
 		{"outside", func(w *review, c *healthReport) {
 			w.reports["n1"].Membership.Members, c.Membership = []string{"n1"}, &membershipStatus{}
-		}, "membership", false, "n2 ... not in"},
+		}, "membership", false, "n2 ... not admitted"},
 		{"tables", func(_ *review, c *healthReport) { c.Membership.Epoch, c.Membership.Members = 1, []string{"n2"} },
-			"membership", false, "n1: epoch 4 (n1 and n2); n2: epoch 1 (n2)"},
+			"membership", false, "n1: n1 and n2 (after change 4); n2: n2 (after change 1)"},
 		{"two nodes", func(w *review, _ *healthReport) { w.info.Epoch = 4 }, "two_nodes", true, "third peer or server"},
 		{"two stateful nodes", func(w *review, _ *healthReport) { w.info.Epoch, w.info.K, w.info.Instances = 4, 300, 298 },
 			"two_nodes", true, "third peer or server"},
@@ -145,7 +145,7 @@ func TestFindingsOfANode(t *testing.T) {
 		{"one address", func(w *review, _ *healthReport) { w.info.Members[0].Addr, w.info.Members[1].Addr = "a:1", "a:1" },
 			"addresses", false, "n1 and n2 ... a:1"},
 		{"failed", func(w *review, _ *healthReport) { w.info.Members[1].State = inspect.Failed },
-			"members", false, "still in"},
+			"members", false, "not taken over"},
 		{"missing", func(w *review, _ *healthReport) {
 			w.missing["n3"] = fanout.ErrNoResponse
 		}, "members", false, "n3 ... not responded ... n1"},
@@ -163,6 +163,52 @@ func TestFindingsOfANode(t *testing.T) {
 			expect.Equal(t, c.name+": check", f.Check, c.check)
 			expect.Equal(t, c.name+": order of the nodes", f.Nodes, slices.Sorted(slices.Values(f.Nodes)))
 		}
+	}
+}
+
+func TestADifferentLimitIsANoteOnlyDuringADeployment(t *testing.T) {
+	const young, old = time.Minute, 61 * time.Minute
+	node := func(role, quota string, uptime time.Duration) *healthReport {
+		r := &healthReport{Membership: &membershipStatus{Uptime: uptime}, IsInstance: role == "instance"}
+		if quota != "" {
+			r.Limits, r.Quotas = map[string]string{"api": quota}, map[string]string{"api": quota}
+			r.Defaults = map[string]bool{"api": role == "peer" || role == "instance"}
+			r.Adopted = map[string]bool{"api": role == "adopter"}
+		}
+		return r
+	}
+	formerRelease := node("peer", "5/s", old)
+	formerRelease.Quotas = nil
+	adopter := node("adopter", "5/s", old)
+	type nodes = []*healthReport
+	for name, c := range map[string]struct {
+		nodes nodes
+		note  bool
+		want  string
+	}{
+		"a canary": {nodes{node("peer", "5/s", old), node("peer", "9/s", young)}, true,
+			"n1 (5/s), another on n2 (9/s) ... owner (n1), until ... deployment"},
+		"beside a former release": {nodes{formerRelease, node("peer", "9/s", young)}, true, "n1, another on n2 (9/s)"},
+		"a forgotten canary":      {nodes{node("peer", "5/s", old), node("peer", "9/s", old)}, false, "same definition"},
+		"a deployment beside one": {nodes{node("peer", "5/s", old), node("peer", "9/s", old), node("peer", "7/s", young)},
+			false, "same definition"},
+		"a new limit":     {nodes{node("peer", "", old), node("peer", "9/s", young)}, true, "not on n1 ... deployment"},
+		"two programs":    {nodes{node("peer", "", old), node("peer", "9/s", old)}, false, "not on n1 ... Config.Servers"},
+		"files":           {nodes{node("server", "5/s", young), node("server", "9/s", young)}, false, "same definition"},
+		"a file lacks it": {nodes{node("server", "", young), node("server", "9/s", young)}, false, "not on n1"},
+		"a new instance": {nodes{adopter, node("instance", "5/s", old), node("instance", "9/s", young)}, true,
+			"api (5/s) ... n3 ... until most ... deployment"},
+		"the last old instance": {nodes{adopter, node("instance", "5/s", young), node("instance", "9/s", old)}, true, "n3"},
+		"a forgotten instance":  {nodes{adopter, node("instance", "5/s", old), node("instance", "9/s", old)}, false, "n3"},
+		"never adopted":         {nodes{adopter, node("instance", "9/s", old)}, false, "n2"},
+	} {
+		w := review{reports: map[string]*healthReport{},
+			info: inspect.Info{Members: []inspect.MemberInfo{{Name: "n1", Partitions: 271}, {Name: "n2"}}}}
+		for i, r := range c.nodes {
+			w.reports[fmt.Sprint("n", i+1)] = r
+		}
+		w.checkLimits()
+		wantFinding(t, name, w.out, c.note, c.want)
 	}
 }
 

@@ -23,6 +23,7 @@ type review struct {
 	specs   []spec.Spec      // this node's limits
 	waits   []waitReport     // of all members
 	debts   map[string]int64 // see peekDebts
+	unsaved string           // the changes without an expiry, unless a node may save them
 	reports map[string]*healthReport
 	missing map[string]error
 
@@ -72,6 +73,7 @@ func (w *review) findings() []inspect.Finding {
 	w.checkWaits()
 	w.checkDebts()
 	w.checkSettings()
+	w.checkUnsaved()
 	w.checkVersions()
 	for _, name := range w.names() {
 		w.checkClock(name, w.reports[name])
@@ -101,12 +103,15 @@ func (w *review) checkMembers() {
 		if !m.Since.IsZero() {
 			failed = m.Name + " failed at " + m.Since.UTC().Format(time.RFC3339)
 		}
-		advice := fmt.Sprintf("Start it again; if it was replaced or is gone for good, run: jatah forget %s.", m.Name)
 		if m.InView {
-			w.problem("members", []string{m.Name}, failed+" and is still in the membership view.", advice)
+			w.problem("members", []string{m.Name}, failed+", and the others have not taken over yet.",
+				fmt.Sprintf("That takes a few seconds. If it persists, start the node again, "+
+					"or if it is gone for good, run: jatah forget %s.", m.Name))
 		} else {
-			w.note("members", []string{m.Name}, failed+"; the others have taken over any keys that it owned. "+
-				"The secret cannot be rotated until it is back or forgotten.", advice)
+			w.note("members", []string{m.Name}, failed+"; the others have taken over any keys that it owned.",
+				fmt.Sprintf("No action is needed once it is back or replaced. It is forgotten after ten minutes if it is "+
+					"proven dead and replaced, and otherwise after a week. To rotate the secret before then, make sure that "+
+					"it is gone, and run: jatah forget %s.", m.Name))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.missing)) {
@@ -176,33 +181,61 @@ func (w *review) checkLimits() {
 		}
 	}
 	for _, limit := range slices.Sorted(maps.Keys(digests)) {
-		var who []string
-		var groups []string
-		for _, nodes := range digests[limit] {
-			who = append(who, nodes...)
-			groups = append(groups, display.List(nodes))
-		}
-		slices.Sort(who)
-		slices.Sort(groups)
+		groups := slices.SortedFunc(maps.Values(digests[limit]), slices.Compare)
+		who := slices.Sorted(slices.Values(slices.Concat(groups...)))
 		if digest, ok := w.adoptedDigest(limit); ok {
-			w.checkOutvoted(limit, digest, who)
+			w.checkOutvoted(limit, digest, who, groups)
 		} else if len(groups) > 1 {
-			w.problem("limits", who, fmt.Sprintf("The limit %s is not defined the same on all nodes: one way on %s.",
-				limit, strings.Join(groups, ", another on ")),
-				"Decisions then depend on which node owns the key, or gets the request. "+
-					"Give all nodes the same file, or define it over the API; "+
-					"`jatah limits --addr` of each node shows what it has.")
+			ways := convert.All(groups, func(nodes []string) string {
+				return display.List(nodes) + w.reports[nodes[0]].quotaText(limit)
+			})
+			w.limitsDiffer(limit, who, groups,
+				fmt.Sprintf("The limit %s is not defined the same on all nodes: one way on %s. Except in split mode, each "+
+					"key follows the definition of its owner (%s), until that node is updated or replaced.",
+					limit, strings.Join(ways, ", another on "), w.ownersText()),
+				"Give all nodes the same definition; `jatah limits --addr` of each node shows what it has.")
 		}
 		without := slices.DeleteFunc(slices.Clone(stateful), func(node string) bool { return slices.Contains(who, node) })
 		hasDefault := func(node string) bool { return w.reports[node].Defaults[limit] }
 		if len(without) > 0 && (onServers[limit] || slices.ContainsFunc(stateful, hasDefault)) {
-			w.problem("limits", without,
+			w.limitsDiffer(limit, without, [][]string{who, without},
 				fmt.Sprintf("The limit %s is defined on %s and not on %s.", limit, display.List(who), display.List(without)),
-				"That is normal during a deployment. Otherwise give all peers or servers the same limits, because "+
-					"each may own keys of every limit. If two programs run as peers, run one as instances of the other: "+
-					"set its cluster.servers (Config.Servers) to the other's addresses.")
+				"Give all peers or servers the same limits, because each may own keys of every limit. If two programs run "+
+					"as peers, set cluster.servers (Config.Servers) of one to the other's addresses.")
 		}
 	}
+}
+
+// ownersText names the members that own keys.
+func (w *review) ownersText() string {
+	owners := slices.DeleteFunc(slices.Clone(w.info.Members), func(m inspect.MemberInfo) bool { return m.Partitions == 0 })
+	return cmp.Or(display.List(convert.All(owners, func(m inspect.MemberInfo) string { return m.Name })), "none yet")
+}
+
+// limitsDiffer reports that groups of nodes disagree about a limit. That is only a note while a deployment explains it:
+// the definitions come from code, and at most one group has run for over an hour.
+func (w *review) limitsDiffer(limit string, nodes []string, groups [][]string, problem, advice string) {
+	fromCode, oldGroups := true, 0
+	for _, group := range groups {
+		var uptime time.Duration
+		for _, name := range group {
+			r := w.reports[name]
+			fromCode = fromCode && (r.Limits[limit] == "" || r.Defaults[limit] || r.Adopted[limit])
+			// Servers outlive deployments, so the age of an adopted definition is that of the instances that have it.
+			if r.Membership != nil && !r.Adopted[limit] {
+				uptime = max(uptime, r.Membership.Uptime)
+			}
+		}
+		if uptime == 0 || uptime > time.Hour { // 0: no instance has the adopted definition
+			oldGroups++
+		}
+	}
+	if !fromCode || oldGroups > 1 {
+		w.problem("limits", nodes, problem, advice)
+		return
+	}
+	w.note("limits", nodes, problem,
+		"That is normal during a deployment, and becomes a problem after an hour. If none is under way: "+advice)
 }
 
 // checkSettings looks for settings that differ between nodes.
@@ -222,6 +255,16 @@ func (w *review) checkSettings() {
 				fmt.Sprintf("%s is not the same on all nodes: %s.", s, text),
 				fmt.Sprintf("Set %s to the same value on all nodes, and restart them one after the other.", s))
 		}
+	}
+}
+
+// checkUnsaved looks for changes that are meant to last, although no node saves them.
+func (w *review) checkUnsaved() {
+	if w.unsaved != "" {
+		w.note("state", nil,
+			fmt.Sprintf("No node saves its state, so a stop of all nodes discards %s without an expiry.", w.unsaved),
+			"Rolling deployments discard nothing. For a change that must outlast a full stop, "+
+				"set state_dir (Config.StateDir), or make the change in your code or configuration.")
 	}
 }
 

@@ -44,4 +44,10 @@ func TestGoldenOfACheckup(t *testing.T) {
 		t.Fatal(err)
 	}
 	golden.Read(t, "checkup-late", now, want, readReport)
+
+	want.Quotas = map[string]string{"api": "5/s"}
+	if now, err = json.Marshal(want); err != nil {
+		t.Fatal(err)
+	}
+	golden.Read(t, "checkup-quotas", now, want, readReport)
 }

@@ -86,19 +86,19 @@ func (w *review) adoptedDigest(limit string) (digest string, ok bool) {
 }
 
 // checkOutvoted looks among the nodes that have a limit for instances whose definition is not the adopted one.
-func (w *review) checkOutvoted(limit, adopted string, nodes []string) {
+func (w *review) checkOutvoted(limit, adopted string, nodes []string, groups [][]string) {
 	outvoted := slices.DeleteFunc(slices.Clone(nodes), func(name string) bool {
 		return w.reports[name].Limits[limit] == adopted
 	})
 	if len(outvoted) > 0 {
 		// This explains their waits, for which checkWaits would blame the limit's settings.
 		w.waits = slices.DeleteFunc(w.waits, func(r waitReport) bool { return r.Limit == limit })
-		w.problem("limits", outvoted,
-			fmt.Sprintf("The servers have adopted the limit %s from the instances' code, but it is defined differently "+
-				"on %s: %s. Except in split mode, requests there wait for a server, which enforces its definition.",
-				limit, display.Plural(len(outvoted), "instance"), display.List(outvoted)),
-			"That is normal during a deployment. Otherwise update those instances, or "+
-				"rename their limit if they belong to another service. `jatah limits` at a server shows what applies.")
+		w.limitsDiffer(limit, outvoted, groups,
+			fmt.Sprintf("The servers have adopted the limit %s%s from the instances' code, but it is defined differently "+
+				"on %s: %s. Except in split mode, requests there wait for a server, which enforces its definition until "+
+				"most instances have another.", limit, w.reports[w.stateful()[0]].quotaText(limit),
+				display.Plural(len(outvoted), "instance"), display.List(outvoted)),
+			"Update those instances, or rename their limit if they belong to another service.")
 	}
 }
 

@@ -56,10 +56,19 @@ type healthReport struct {
 	Unconnected []string // the servers to which an instance has no stream
 	Tunnels     []string `json:",omitempty"` // see cluster.Cluster.Tunnels
 
-	Flooded  string // see inspect.MemoryStats
-	IsServer bool   `json:",omitempty"` // it is stateful, and not embedded
+	Flooded  string            // see inspect.MemoryStats
+	IsServer bool              `json:",omitempty"` // it is stateful, and not embedded
+	Quotas   map[string]string `json:",omitempty"` // of the Limits, as text; a former release has none
 
 	ahead, uncertainty time.Duration // how far its clock is ahead of this node's, and the uncertainty
+}
+
+// quotaText returns the quota of a limit in brackets, or "" if the node has not reported it.
+func (c *healthReport) quotaText(limit string) string {
+	if c.Quotas[limit] == "" {
+		return ""
+	}
+	return " (" + c.Quotas[limit] + ")"
 }
 
 // link is one stateful member as another sees it.
@@ -86,9 +95,10 @@ const maxLinkChecks = 32
 // buildReport checks this node and its links.
 func (ch *Checker) buildReport(ctx context.Context) healthReport {
 	c := healthReport{Version: ch.parts.Version, Members: []string{ch.parts.Name}, Limits: map[string]string{},
-		Defaults: map[string]bool{}, Adopted: map[string]bool{}, Step: time.Since(ch.parts.Engine.Now().Time())}
+		Defaults: map[string]bool{}, Adopted: map[string]bool{}, Quotas: map[string]string{},
+		Step: time.Since(ch.parts.Engine.Now().Time())}
 	for _, l := range ch.parts.Engine.Limits.Specs() {
-		c.Limits[l.Name] = digestLimit(l)
+		c.Limits[l.Name], c.Quotas[l.Name] = digestLimit(l), spec.DescribeQuota(&l)
 		if ch.parts.UsesDefault(l.Name) {
 			c.Defaults[l.Name] = true
 		} else if ch.parts.Adopted(l.Name) {

@@ -44,8 +44,8 @@ func (w *review) checkZones() {
 				"Spread the nodes over three zones, if you have them.")
 		case hasHalfOfVotes:
 			w.note("zones", byZone[zone],
-				fmt.Sprintf("The zone %s has %d of %s. Without it, the other nodes have no majority, "+
-					"and fallback decides until grace is over.", zone, voters[zone], display.Plural(allVoters, "voter")),
+				fmt.Sprintf("The zone %s has %d of %s for the leader. Without it, the other nodes have no majority, "+
+					"and fallback decides until grace is over.", zone, voters[zone], display.Plural(allVoters, "vote")),
 				"Keep nodes running in at least three zones, and bring back those that have failed.")
 		}
 	}

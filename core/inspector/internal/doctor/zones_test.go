@@ -21,8 +21,8 @@ func TestFindingsOfZones(t *testing.T) {
 		{zones: "AaaaBC"},
 		{zones: "AAA", note: true, want: "All nodes ... zone a"},
 		{zones: "ABXx", want: "n3 and n4 ... cluster.zone"},
-		{zones: "ABBa", note: true, want: "zone b ... 2 of 3 voters ... three zones"},
-		{zones: "Ab", note: true, want: "zone a ... 1 of 1 voter."},
+		{zones: "ABBa", note: true, want: "zone b ... 2 of 3 votes ... three zones"},
+		{zones: "Ab", note: true, want: "zone a ... 1 of 1 vote for"},
 	} {
 		w := review{info: inspect.Info{K: len(c.zones), Members: []inspect.MemberInfo{{Name: "gone", State: inspect.Failed}}}}
 		for i, letter := range c.zones {

@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/core/inspector/display"
 	"github.com/jatah-io/jatah/core/parts"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/spec"
 )
@@ -41,7 +42,8 @@ type Recorder struct {
 // New creates the recorder of a node, notes the node's start, and accepts the changes that other members broadcast.
 func New(p *parts.Parts) *Recorder {
 	r := &Recorder{parts: p}
-	r.watcher = newWatcher(&r.events, p.Logger)
+	health := func() hybrid.Health { return p.Engine.Health() } // the engine is made later
+	r.watcher = newWatcher(&r.events, p.Logger, p.Name, health)
 	p.Topics.Handle(changesTopic, r.handleChanges)
 	r.Note(inspect.Event{Kind: inspect.EventStarted, Node: p.Name, Text: p.Name + " started"})
 	return r

@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/substr"
+	"github.com/jatah-io/jatah/test/kit/testlog"
 )
 
 func TestEventsAreARing(t *testing.T) {
@@ -55,11 +56,14 @@ type watched struct {
 	seen uint64
 	seq  uint64
 	now  time.Time
+
+	lines  testlog.Log
+	health hybrid.Health
 }
 
 func newWatched(t *testing.T) *watched {
 	x := &watched{t: t, now: time.Unix(1e9, 0)}
-	x.w = newWatcher(&x.log, slog.New(slog.DiscardHandler))
+	x.w = newWatcher(&x.log, x.lines.Logger(), "n1", func() hybrid.Health { return x.health })
 	return x
 }
 
@@ -193,4 +197,59 @@ func TestLeaderTableAndLeaseAreNoted(t *testing.T) {
 	x.expect("another takes over", "leader n3", "membership", "lease")
 	probe("n3", 2, true, 2)
 	x.expect("a lapse between two looks", "lease!")
+}
+
+// after lets time pass, and polls.
+func (x *watched) after(d time.Duration) {
+	x.now = x.now.Add(d)
+	x.w.poll(x.health, true, x.now)
+}
+
+func TestOnlyALeaderLogsRoutineChanges(t *testing.T) {
+	follower := hybrid.Health{Leader: "n2", Leased: true}
+	for name, c := range map[string]struct {
+		meanwhile hybrid.Health // two seconds after n4 has joined, and before n1 is elected
+		lines     int
+	}{
+		"the leader has outlived the join": {follower, 0},
+		"the leader has gone silent":       {hybrid.Health{Leader: "n2"}, 1},
+		"the lease is older than the join": {hybrid.Health{Leader: "n2", Leased: true, LeaseAge: 3 * time.Second}, 1},
+		"there is no leader":               {hybrid.Health{}, 1},
+	} {
+		x := newWatched(t)
+		x.health = follower
+		x.view("n1", "n2", "n3")
+		x.view("n1", "n2", "n3", "n4")
+		x.health = c.meanwhile
+		x.after(2 * time.Second)
+		expect.Equal(t, name+": lines of a follower", x.lines.Count(slog.LevelInfo), 0)
+		x.health = hybrid.Health{Leader: "n1", Leased: true}
+		x.after(time.Second)
+		expect.Equal(t, name+": lines after the election", x.lines.Count(slog.LevelInfo), c.lines)
+	}
+}
+
+func TestAStoppingLeaderLogsLeavesButNoFailures(t *testing.T) {
+	x := newWatched(t)
+	x.health = hybrid.Health{Leader: "n1", Leased: true}
+	x.view("n1", "n3")
+	x.view("n1", "n2", "n3")
+	x.w.stop()
+	x.view("n1", "~n2", "-n3")
+	expect.Equal(t, "lines about the join and the leave of n2", x.lines.Count(slog.LevelInfo, "member=n2"), 2)
+	expect.Equal(t, "warnings", x.lines.Count(slog.LevelWarn), 0)
+}
+
+func TestAFailureIsLoggedEvenWithoutATakeover(t *testing.T) {
+	for name, end := range map[string]func(*watched){
+		"time passes":    func(x *watched) { x.after(takeoverTimeout) },
+		"the node stops": func(x *watched) { x.w.stop() },
+	} {
+		x := newWatched(t)
+		x.health = hybrid.Health{Members: []string{"n1", "n2"}, Owners: []string{"n1", "n2"}}
+		x.view("n1", "n2")
+		x.view("n1", "-n2")
+		end(x)
+		expect.Equal(t, name, x.lines.Count(slog.LevelWarn, "member=n2", "held_counts=true", "new_owners=not known yet"), 1)
+	}
 }

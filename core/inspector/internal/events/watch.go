@@ -2,7 +2,6 @@ package events
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -32,6 +31,8 @@ const (
 type watcher struct {
 	events *eventLog
 	logger *slog.Logger
+	self   string
+	health func() hybrid.Health
 	done   chan struct{}
 	end    sync.Once
 
@@ -42,9 +43,11 @@ type watcher struct {
 	unreachable map[string]time.Time // since when each member has been failed or unresponsive
 	partitioned bool                 // a partition was suspected, and is not over
 	outages     *outageLog
+	pending     []memberLine    // oldest first; bounded, because a node may be without a leader for long
+	heldCounts  map[string]bool // by member: it owned keys when it was last seen in the membership view
 
 	// Only the loop uses these.
-	health       hybrid.Health
+	polled       hybrid.Health // at the last poll
 	loss         inspect.Loss  // at the last poll
 	loggedUntil  clock.Instant // earlier losses are not logged
 	ready        bool
@@ -52,12 +55,18 @@ type watcher struct {
 	unresponsive map[string]bool
 }
 
-func newWatcher(events *eventLog, logger *slog.Logger) *watcher {
-	return &watcher{events: events, logger: logger, outages: newOutageLog(logger), done: make(chan struct{}),
+func newWatcher(events *eventLog, logger *slog.Logger, self string, health func() hybrid.Health) *watcher {
+	return &watcher{events: events, logger: logger, self: self, health: health, done: make(chan struct{}),
+		outages: newOutageLog(logger), heldCounts: map[string]bool{},
 		unreachable: map[string]time.Time{}, suspected: map[string]bool{}, unresponsive: map[string]bool{}}
 }
 
-func (w *watcher) stop() { w.end.Do(func() { close(w.done) }) }
+func (w *watcher) stop() {
+	w.end.Do(func() { close(w.done) })
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.logMembers(w.health(), time.Now())
+}
 
 // run polls until stop. A standalone node is polled once, because its health never changes.
 func (w *watcher) run(p *parts.Parts) {
@@ -78,12 +87,8 @@ func (w *watcher) run(p *parts.Parts) {
 	}
 }
 
-// view compares a view with the one before. It does nothing after stop: members do not announce their leave to a node
-// that has left, so those that stop together with this node would seem to fail.
+// view compares a view with the one before. It goes on after stop, because a stopping node may still be the leader.
 func (w *watcher) view(v *cluster.View, now time.Time) {
-	if chans.Closed(w.done) {
-		return
-	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if v.Seq <= w.seq {
@@ -99,7 +104,14 @@ func (w *watcher) view(v *cluster.View, now time.Time) {
 	for _, l := range v.Lost {
 		lost[l.Name] = l.Left
 	}
-	w.compare(v.Self, alive, lost, now)
+	w.compare(alive, lost, now)
+	if len(w.pending) > 0 { // most views only change the instances
+		w.logMembers(w.health(), now)
+	}
+	maps.DeleteFunc(w.heldCounts, func(name string, _ bool) bool {
+		_, isLost := lost[name]
+		return alive[name] == 0 && !isLost
+	})
 	w.seq = v.Seq
 	w.alive = alive
 	w.lost = lost
@@ -110,25 +122,24 @@ func (w *watcher) view(v *cluster.View, now time.Time) {
 type change struct {
 	kind, text string // of the event
 	line       string
-	level      slog.Level
 }
 
 var (
-	joined    = change{inspect.EventJoined, "joined the cluster", "member joined", slog.LevelInfo}
-	cameBack  = change{inspect.EventJoined, "is back", "member is back", slog.LevelInfo}
-	left      = change{inspect.EventLeft, "left gracefully", "member left", slog.LevelInfo}
-	failed    = change{inspect.EventFailed, "has failed", "member failed", slog.LevelWarn}
-	forgotten = change{inspect.EventForgotten, "was forgotten", "member forgotten", slog.LevelInfo}
+	joined    = change{inspect.EventJoined, "joined the cluster", "member joined"}
+	cameBack  = change{inspect.EventJoined, "is back", "member is back"}
+	left      = change{inspect.EventLeft, "left gracefully", "member left"}
+	failed    = change{inspect.EventFailed, "has failed", "member failed"}
+	forgotten = change{inspect.EventForgotten, "was forgotten", "member forgotten"}
 )
 
 // changes lists the members that differ between the previous view and a new one. The caller holds w.mu.
-func (w *watcher) changes(self string, alive map[string]cluster.Incarnation, lost map[string]bool) map[change][]string {
+func (w *watcher) changes(alive map[string]cluster.Incarnation, lost map[string]bool) map[change][]string {
 	all := map[change][]string{}
 	for name, incarnation := range alive {
 		before, wasAlive := w.alive[name]
 		_, wasLost := w.lost[name]
 		switch {
-		case name == self, before == incarnation:
+		case name == w.self, before == incarnation:
 		case wasAlive, wasLost:
 			all[cameBack] = append(all[cameBack], name)
 		default:
@@ -153,12 +164,19 @@ func (w *watcher) changes(self string, alive map[string]cluster.Incarnation, los
 }
 
 // compare notes and logs the members that came and went. The caller holds w.mu.
-func (w *watcher) compare(self string, alive map[string]cluster.Incarnation, lost map[string]bool, now time.Time) {
-	all := w.changes(self, alive, lost)
+func (w *watcher) compare(alive map[string]cluster.Incarnation, lost map[string]bool, now time.Time) {
+	all := w.changes(alive, lost)
+	if chans.Closed(w.done) {
+		// Members do not announce their leave to a node that has left, so those that stop with it would seem to fail.
+		delete(all, failed)
+		delete(all, forgotten)
+	}
 	for _, c := range []change{joined, cameBack, left, failed, forgotten} {
-		w.noteMembers(c.kind, all[c], c.text, c.level == slog.LevelWarn)
+		w.noteMembers(c.kind, all[c], c.text, c == failed)
 		for _, name := range all[c] {
-			w.logger.Log(context.Background(), c.level, c.line, "member", name, "alive", len(alive))
+			if w.seq > 0 { // the members of the first view were there before this node
+				w.pending = appendNewest(w.pending, memberLine{c, name, len(alive), now}, MaxEvents)
+			}
 			w.outages.drop(name)
 			if c != failed {
 				delete(w.unreachable, name)
@@ -211,8 +229,8 @@ func (w *watcher) notePartition(now time.Time) {
 
 // poll compares the engine's health with that of the previous poll.
 func (w *watcher) poll(s hybrid.Health, ready bool, now time.Time) {
-	before := w.health
-	w.health = s
+	before := w.polled
+	w.polled = s
 	paused := s.Pauses > before.Pauses
 	if paused {
 		w.events.note(inspect.Event{Kind: inspect.EventPaused, Warn: true,
@@ -263,10 +281,11 @@ func (w *watcher) logLoss(l inspect.Loss, partitions int, now clock.Instant) {
 	w.loss = l
 }
 
-// logOutages logs unresponsive and late owners, and the use of the fallback.
+// logOutages logs changed members, unresponsive and late owners, and the use of the fallback.
 func (w *watcher) logOutages(s *hybrid.Health, paused bool, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.logMembers(*s, now)
 	if !paused { // a paused node could not receive anything
 		gone := func(name string) bool { return w.alive[name] == 0 }
 		w.outages.owners(slices.DeleteFunc(slices.Clone(s.Unresponsive), gone), now)
