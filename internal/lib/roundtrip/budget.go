@@ -14,6 +14,8 @@ const (
 	// budgetReward is what a prompt response earns for each packet of its request. It pays for the retransmissions on a
 	// link that loses more than half of all exchanges.
 	budgetReward = 3
+	// needlessPause replaces budgetInterval while the retransmissions turn out to be needless.
+	needlessPause = time.Second
 	// promptWithin is how much longer than the round trip a prompt response may take.
 	promptWithin = 50 * time.Millisecond
 )
@@ -52,4 +54,13 @@ func (b *Budget) Responded(packets int, delay time.Duration, resent bool) {
 		packets *= budgetReward
 	}
 	b.fullAt = max(0, b.fullAt.Add(-time.Duration(packets)*budgetInterval))
+}
+
+// Needless records a response that has come twice or too late, and reports whether the budget is used up. Then the
+// packets wait in a queue and are not lost, so the next retransmission waits for needlessPause.
+func (b *Budget) Needless(now clock.Instant) (overloaded bool) {
+	if overloaded = b.fullAt.Sub(now) > (budgetBurst-2)*budgetInterval; overloaded {
+		b.fullAt = max(b.fullAt, now.Add((budgetBurst-1)*budgetInterval+needlessPause))
+	}
+	return overloaded
 }

@@ -39,3 +39,18 @@ func TestBudget(t *testing.T) {
 		}
 	}
 }
+
+func TestNeedlessRetransmissionsSlowDownOnlyAnEmptyBudget(t *testing.T) {
+	var b Budget
+	if b.Spend(1, 0); b.Needless(0) || !b.Spend(budgetBurst-1, 0) {
+		t.Error("one needless retransmission counts as overload")
+	}
+	for range budgetBurst { // the responses to all of them arrive together, and cause only one pause
+		if !b.Needless(0) {
+			t.Error("an empty budget is no sign of overload")
+		}
+	}
+	if end := clock.Instant(needlessPause); b.Spend(1, end-1) || !b.Spend(1, end) {
+		t.Errorf("the pause does not end after %v", needlessPause)
+	}
+}
