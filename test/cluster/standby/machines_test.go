@@ -63,3 +63,21 @@ func TestOnlyALongZoneIsShortened(t *testing.T) {
 		}
 	})
 }
+
+func TestADeploymentThatAddsZonesIsNoProblem(t *testing.T) {
+	scale.SkipIfSmall(t)
+	inService(t, func(s *service) {
+		old := s.start(6, nil)
+		s.spendHalf()
+		for i, p := range old {
+			s.add(1, onMachines(3).from(i))
+			s.stop(0, p)
+			time.Sleep(3 * sec)
+			diagnosis, err := s.pods()[0].Inspect().Doctor(s.t.Context())
+			if err != nil || slices.ContainsFunc(diagnosis.Findings, func(f inspect.Finding) bool { return !f.Note }) {
+				s.t.Errorf("after %d pods, the doctor finds %+v, want only notes: %v", i+1, diagnosis.Findings, err)
+			}
+		}
+		s.expectExactQuotas()
+	})
+}

@@ -212,21 +212,30 @@ func (w *review) ownersText() string {
 	return cmp.Or(display.List(convert.All(owners, func(m inspect.MemberInfo) string { return m.Name })), "none yet")
 }
 
+// longestDeployment is how long two groups of nodes may differ before that is a problem.
+const longestDeployment = time.Hour
+
+// longestUptime returns for how long the oldest of some nodes has run, or 0 if none of them says.
+func (w *review) longestUptime(nodes []string) (longest time.Duration) {
+	for _, name := range nodes {
+		if r := w.reports[name]; r != nil && r.Membership != nil {
+			longest = max(longest, r.Membership.Uptime)
+		}
+	}
+	return longest
+}
+
 // limitsDiffer reports that groups of nodes disagree about a limit. That is only a note while a deployment explains it:
 // the definitions come from code, and at most one group has run for over an hour.
 func (w *review) limitsDiffer(limit string, nodes []string, groups [][]string, problem, advice string) {
 	fromCode, oldGroups := true, 0
 	for _, group := range groups {
-		var uptime time.Duration
-		for _, name := range group {
-			r := w.reports[name]
-			fromCode = fromCode && (r.Limits[limit] == "" || r.Defaults[limit] || r.Adopted[limit])
-			// Servers outlive deployments, so the age of an adopted definition is that of the instances that have it.
-			if r.Membership != nil && !r.Adopted[limit] {
-				uptime = max(uptime, r.Membership.Uptime)
-			}
+		// Servers outlive deployments, so the age of an adopted definition is that of the instances that have it.
+		own := slices.DeleteFunc(slices.Clone(group), func(name string) bool { return w.reports[name].Adopted[limit] })
+		for _, name := range own {
+			fromCode = fromCode && (w.reports[name].Limits[limit] == "" || w.reports[name].Defaults[limit])
 		}
-		if uptime == 0 || uptime > time.Hour { // 0: no instance has the adopted definition
+		if uptime := w.longestUptime(own); uptime == 0 || uptime > longestDeployment { // 0: no instance has it
 			oldGroups++
 		}
 	}

@@ -29,7 +29,12 @@ func (w *review) checkZones() {
 		return
 	}
 	if len(without) > 0 {
-		w.problem("zones", without,
+		report := w.note // each deployment that adds zones passes through this state
+		with := slices.Concat(slices.Collect(maps.Values(byZone))...)
+		if min(w.longestUptime(with), w.longestUptime(without)) > longestDeployment {
+			report = w.problem
+		}
+		report("zones", without,
 			fmt.Sprintf("No zone is set for %s, but other nodes have one. "+
 				"So a key's owner and its backup may be in the same zone.", display.List(without)),
 			"Set cluster.zone on every peer and server.")
