@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
@@ -156,6 +157,25 @@ func TestAnInstanceStatesItsOwnQuotaOnceThatIsEnforced(t *testing.T) {
 		f.stop(green...)
 		time.Sleep(2 * time.Second)
 		wantLimit("after the rollback", blue[0], "30")
+	})
+}
+
+func TestTheHTTPAPIStatesTheEnforcedQuota(t *testing.T) {
+	withFleet(t, testnode.Config{}, func(t *testing.T, f *fleet) {
+		f.deploy(2, perMinute(30))
+		api := httpapi.New(f.deploy(1, perMinute(300))[0].node, httpapi.Config{})
+		for call, body := range map[string]string{
+			"take":     `{"limit":"api","key":"a"}`,
+			"take-all": `{"takes":[{"limit":"api","key":"b"}]}`,
+			"batch":    `{"takes":[{"limit":"api","key":"c"}],"headers":true}`,
+		} {
+			w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/v1/"+call, strings.NewReader(body))
+			r.Header.Set("Content-Type", "application/json")
+			api.ServeHTTP(w, r)
+			if got := fmt.Sprint(w.Header(), w.Body); !strings.Contains(got, "q=30;") {
+				t.Errorf("%s: got %s, want a policy of 30", call, got)
+			}
+		}
 	})
 }
 
