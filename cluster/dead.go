@@ -55,6 +55,9 @@ func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 	if gone || t == nil || g == nil {
 		return gone
 	}
+	if p := c.snap.Load().byProc[process]; p != nil && p.rpc.OnlySlow() {
+		return false // in an overloaded cluster, each node suspects all others, and the probes would keep it overloaded
+	}
 	addr := t.addr()
 
 	dead := make(chan bool, 1)
@@ -158,8 +161,13 @@ func (g *gossip) recordDeaths(res probeResult) {
 }
 
 // revokeDeath withdraws the proof of death of a process that still sends packets.
+//
+// It runs on the goroutine that reads UDP, also for each packet of a joining node. While many nodes join, each wait for
+// the lock is long, and UDP would seem to fail. So a busy lock leaves the work to the next packet.
 func (g *gossip) revokeDeath(p *peer) {
-	g.mu.Lock()
+	if !g.mu.TryLock() {
+		return
+	}
 	defer g.mu.Unlock()
 	if p.dead() && time.Since(p.died) > maxPacketDelay {
 		p.died = time.Time{}

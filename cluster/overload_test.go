@@ -106,6 +106,28 @@ func TestALossOfUDPIsFoundOnAllLinksAtOnce(t *testing.T) {
 	})
 }
 
+// The engine asks about each member that is late, ten times a second.
+func TestAnOverloadedMemberIsNotProbedWhileItsPacketsArrive(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		nodes, _ := w.logged(2)
+		n1, n2 := nodes[0], nodes[1]
+		w.set(simnet.Conditions{DelayMin: 140 * time.Millisecond, DelayMax: 140 * time.Millisecond})
+		suspect := func(times int) (dials uint64) {
+			before := w.net.LinkStats(at(1), at(2)).Dials
+			for range times {
+				n1.request("n2", "echo")
+				go n1.findsDead(t, n2)
+				time.Sleep(100 * time.Millisecond)
+			}
+			return w.net.LinkStats(at(1), at(2)).Dials - before
+		}
+		suspect(10)
+		expect.InRange(t, "connections for 20 suspicions", suspect(20), 0, 5)
+		w.crash(n2)
+		w.within(time.Second, "proof of death", func() bool { return n1.findsDead(t, n2) })
+	})
+}
+
 // n1 keeps getting late responses from n3, which must not hide for ever that its link to n2 has failed.
 func TestAFailedLinkIsFoundBesideASlowOne(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {

@@ -22,3 +22,9 @@ func (p *Peer) noteLateResponse(refutesTest bool) {
 		p.e.lagsUntil.Store(new(now.Add(lagLasts)))
 	}
 }
+
+// OnlySlow reports whether the endpoint lags, and a packet of the peer has arrived since the last call.
+func (p *Peer) OnlySlow() bool {
+	received := p.Received()
+	return p.lastReceived.Swap(received) != received && p.e.lag() > 0
+}
