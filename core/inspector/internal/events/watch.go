@@ -287,8 +287,8 @@ func (w *watcher) logOutages(s *hybrid.Health, paused bool, now time.Time) {
 	defer w.mu.Unlock()
 	w.logMembers(*s, now)
 	if !paused { // a paused node could not receive anything
-		gone := func(name string) bool { return w.alive[name] == 0 }
-		w.outages.owners(slices.DeleteFunc(slices.Clone(s.Unresponsive), gone), now)
+		noOwner := func(name string) bool { return w.alive[name] == 0 || !w.heldCounts[name] }
+		w.outages.owners(slices.DeleteFunc(slices.Clone(s.Unresponsive), noOwner), now)
 	}
 	w.outages.lateOwners(s.LateRequests, now)
 	w.outages.fallback(s.Fallbacks, now)
