@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/core"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
@@ -80,7 +81,7 @@ func TestADenialNamesTheEmptyBucket(t *testing.T) {
 }
 
 func TestThePauseOfAFloodDoesNotEmptyADailyWindow(t *testing.T) {
-	limit := &core.KeyLimit{}
+	limit := &hybrid.KeyLimit{}
 	limit.Algorithm, limit.Rates = "sliding_log", []jatah.Rate{jatah.PerSecond(10), jatah.PerDay(1000)}
 	paused := &core.Decision{RetryAfter: 5 * time.Second, ResetAfter: 12 * time.Hour}
 	expect.Equal(t, "index", emptyBucket(&limitText{KeyLimit: limit, buckets: localBuckets(limit)}, paused, 1), 0)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/core"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
@@ -21,7 +22,7 @@ func (h *Handler) acquire(ctx context.Context, s *scratch) (status int, p *probl
 		return h.renew(ctx, s, l, &t)
 	}
 	began := h.now()
-	permit, d := core.AcquireDetached(ctx, l, t.key, t.ttl)
+	permit, d := hybrid.AcquireDetached(ctx, l, t.key, t.ttl)
 	h.reportTake(ctx, "acquire", began, l, &t, &d)
 	if d.Err != nil {
 		return 0, h.problemOf(d.Err, string(t.limit))
@@ -51,7 +52,7 @@ func appendPermit(b []byte, id string, left time.Duration) []byte {
 }
 
 func (h *Handler) renew(ctx context.Context, s *scratch, l *core.Limiter, t *take) (status int, p *problem) {
-	left, err := core.Renew(ctx, l, t.key, t.permit, t.ttl)
+	left, err := hybrid.Renew(ctx, l, t.key, t.permit, t.ttl)
 	if err != nil {
 		return 0, h.permitProblem(err, string(t.limit))
 	}
@@ -76,7 +77,7 @@ func (h *Handler) release(w http.ResponseWriter, r *http.Request) *problem {
 	if t.permit == "" {
 		return badField("permit", "permit is missing; send the one returned by /v1/acquire.")
 	}
-	if err := core.Release(r.Context(), l, t.key, t.permit); err != nil {
+	if err := hybrid.Release(r.Context(), l, t.key, t.permit); err != nil {
 		return h.permitProblem(err, string(t.limit))
 	}
 	s.out = append(s.out[:0], "{\"released\":true}\n"...)

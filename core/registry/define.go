@@ -40,7 +40,7 @@ func (r *Registry) Redefine(l spec.Spec) (*hybrid.Limiter, error) {
 func (r *Registry) Undefine(name string) error {
 	return r.change(func() error {
 		if r.sources.Get(sources.Default, name) == nil {
-			return nodeerr.Explain(nodeerr.ErrUnknownLimit, "this program has not called Define for %.100q", name)
+			return nodeerr.Explain(hybrid.ErrUnknownLimit, "this program has not called Define for %.100q", name)
 		}
 		var needParent []*spec.Spec
 		if r.sources.Get(r.ownSource(), name) == nil { // otherwise the children keep the parent from the node's file

@@ -115,7 +115,7 @@ func (r *Registry) changeOverrides(limit, by string, fill func(*overrideDraft) e
 	}
 	limiter, ok := r.Find(limit)
 	if !ok {
-		return nil, fmt.Errorf("%w: %q", nodeerr.ErrUnknownLimit, limit)
+		return nil, fmt.Errorf("%w: %q", hybrid.ErrUnknownLimit, limit)
 	}
 	byName := map[string]*published.Override{}
 	draft := overrideDraft{

@@ -157,7 +157,7 @@ func (r *Registry) checkUnpublish(name string) error {
 		}
 	}
 	if r.sources.Get(sources.Published, name) == nil && r.unreadable[name] == nil {
-		return fmt.Errorf("%w: %q is not published", nodeerr.ErrUnknownLimit, name)
+		return fmt.Errorf("%w: %q is not published", hybrid.ErrUnknownLimit, name)
 	}
 	return r.checkPlansKept(sources.Published, name, nil)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/core/internal/published"
 	"github.com/jatah-io/jatah/core/internal/sources"
 	"github.com/jatah-io/jatah/core/nodeerr"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
@@ -162,7 +163,7 @@ func (r *Registry) Confirm(ctx context.Context, names ...string) error {
 // removal, or this node may have missed the entry. So it synchronizes with a server before it reports that.
 func (r *Registry) removeEntry(ctx context.Context, limit, name string, remove func() error) error {
 	err := r.change(remove)
-	notFound := errors.Is(err, nodeerr.ErrUnknownLimit) || errors.Is(err, nodeerr.ErrUnknownOverride)
+	notFound := errors.Is(err, hybrid.ErrUnknownLimit) || errors.Is(err, nodeerr.ErrUnknownOverride)
 	if notFound && r.parts.IsInstance {
 		if r.Confirm(ctx, name) != nil || !r.parts.Cluster.CatchUp(ctx) {
 			return nodeerr.ErrUnconfirmed

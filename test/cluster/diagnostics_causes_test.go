@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/core"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/testnode"
@@ -19,7 +19,7 @@ func takeInline(t *testing.T, n *jatah.Node, limit, key string, times int) {
 		t.Fatal(err)
 	}
 	for range times {
-		core.Take(t.Context(), l, key, 1)
+		hybrid.Take(t.Context(), l, key, 1)
 	}
 	time.Sleep(time.Second) // until the cached denials are on record
 }

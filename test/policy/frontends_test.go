@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// The HTTP front ends use only the named methods of core, so the engine can change without them.
+// The HTTP front ends use only the operations on a Limiter and the named methods of core. So the engine's state and
+// the cluster can change without them.
 func TestHTTPFrontEndsStopAtTheNode(t *testing.T) {
 	mine, _ := listPackages(t)
 	for _, p := range mine {
@@ -18,7 +19,7 @@ func TestHTTPFrontEndsStopAtTheNode(t *testing.T) {
 			continue
 		}
 		for _, path := range p.Imports {
-			if imported, _ := short(path); matches("hybrid/... cluster/... core/parts", imported) {
+			if imported, _ := short(path); matches("cluster/... core/parts", imported) {
 				t.Errorf("%s imports %s: use core instead", p.ImportPath, imported)
 			}
 		}
@@ -40,6 +41,9 @@ func checkStopsAtTheNode(t *testing.T, path string) {
 		t.Fatal(err)
 	}
 	for n := range ast.Preorder(file) {
+		if name, ok := n.(*ast.Ident); ok && name.Name == "EngineOf" {
+			t.Errorf("%s reaches the engine: give core a method instead", positions.Position(name.Pos()))
+		}
 		call, ok := n.(*ast.CallExpr)
 		if !ok || len(call.Args) > 0 { // such as ServeMux.Handle
 			continue

@@ -56,7 +56,7 @@ func New(p *parts.Parts, m *members.Directory) *Scanner {
 func (sc *Scanner) Keys(ctx context.Context, q inspect.KeysQuery) (inspect.KeyPage, error) {
 	def, known := sc.specOf(q.Limit)
 	if !known {
-		return inspect.KeyPage{}, fmt.Errorf("%w: %q", nodeerr.ErrUnknownLimit, q.Limit)
+		return inspect.KeyPage{}, fmt.Errorf("%w: %q", hybrid.ErrUnknownLimit, q.Limit)
 	}
 	if q.Above > 0 && def.Mode == spec.Split {
 		return inspect.KeyPage{}, nodeerr.Explain(hybrid.ErrInvalid, "in split mode no node knows a key's total usage; "+
