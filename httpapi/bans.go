@@ -28,7 +28,7 @@ type banBody struct {
 // listBans lists the keys with a ban or with counted denials on all nodes, the longest ban first.
 func (h *Handler) listBans(r *http.Request) (any, *problem) {
 	params := readQuery(r, "rule", "n")
-	q := bans.Request{N: params.number("n", 1, bans.MaxListed, defaultBans)}
+	q := bans.Query{N: params.number("n", 1, bans.MaxListed, defaultBans)}
 	if params.Has("rule") {
 		q.Rule = params.required("rule")
 	}
@@ -51,7 +51,7 @@ func (h *Handler) liftBan(r *http.Request) (any, *problem) {
 	if params.bad != nil {
 		return nil, params.bad
 	}
-	lifted, missing := h.node.Bans().Lift(r.Context(), bans.Request{Rule: rule, Key: key})
+	lifted, missing := h.node.Bans().Lift(r.Context(), bans.Query{Rule: rule, Key: key})
 	switch {
 	case len(lifted) > 0:
 		h.node.Inspect().NoteChange(r.Context(),

@@ -50,7 +50,7 @@ func (b *activeBan) sentence() string {
 }
 
 func (h *Handler) bansOf(ctx context.Context, key string) (active []activeBan) {
-	items, _, _ := h.node.Bans().ListAll(ctx, bans.Request{Key: []byte(key), N: maxExplainedBans})
+	items, _, _ := h.node.Bans().ListAll(ctx, bans.Query{Key: []byte(key), N: maxExplainedBans})
 	for _, ban := range items {
 		if ban.Left > 0 && !ban.DryRun {
 			active = append(active, activeBan(ban))

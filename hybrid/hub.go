@@ -21,7 +21,7 @@ func (e *Engine) broadcastThroughHub(ctx context.Context, notice *owner.Request)
 	for _, hub := range e.members.Hubs(notice.Partition, e.Now()) {
 		done := make(chan struct{})
 		ack := &acknowledgement{then: func() { close(done) }}
-		r := &forward.Request{Body: notice, Handler: ack, To: hub, Class: forward.Confirmed}
+		r := &forward.Call{Body: notice, Handler: ack, To: hub, Class: forward.Confirmed}
 		if now := e.Now(); !e.members.Responsive(hub, now) || !e.forwarder.Start(r, now) {
 			continue
 		}

@@ -19,11 +19,11 @@ const adminTopic = "jatah.bans.admin"
 // if a program lifted many in parallel.
 const maxAdminCalls = 8
 
-// MaxListed bounds Request.N, so that a response fits into fanout.MaxResponse.
+// MaxListed bounds Query.N, so that a response fits into fanout.MaxResponse.
 const MaxListed = 500
 
-// A Request selects the bans to list or to lift. For a list, Rule and Key are optional.
-type Request struct {
+// A Query selects the bans to list or to lift. For a list, Rule and Key are optional.
+type Query struct {
 	Rule  string `json:"rule"`
 	Key   []byte `json:"key,omitempty"`   // any bytes, unlike a string in JSON
 	N     int    `json:"n,omitempty"`     // how many to list
@@ -54,11 +54,11 @@ type Item struct {
 }
 
 // NormalizeWith sets a function that turns a key as an operator writes it into the key of the rules, such as an IPv6
-// address into its network. A Request selects both.
+// address into its network. A Query selects both.
 func (s *Store) NormalizeWith(f func(key string) string) { s.normalize.Store(&f) }
 
 // normalized prefers the sender's form of the key, so that all nodes lift the same ban.
-func (s *Store) normalized(q Request) string {
+func (s *Store) normalized(q Query) string {
 	key := string(q.Key)
 	sent := cmp.Or(string(q.Normalized), key)
 	if f := s.normalize.Load(); f != nil && sent == key {
@@ -69,7 +69,7 @@ func (s *Store) normalized(q Request) string {
 
 // ListAll returns the keys of all nodes, the longest bans first. A shared ban is listed once: for the node that has
 // made it or, if that is gone, for one that has received it.
-func (s *Store) ListAll(ctx context.Context, q Request) (all []Item, answered, missing []string) {
+func (s *Store) ListAll(ctx context.Context, q Query) (all []Item, answered, missing []string) {
 	var made, received []Item
 	answered, missing = s.callAll(ctx, q, func(node string, a response) {
 		for _, item := range a.Bans {
@@ -97,7 +97,7 @@ func (s *Store) ListAll(ctx context.Context, q Request) (all []Item, answered, m
 
 // Lift ends a key's ban and forgets its denials on all nodes. It returns the nodes that had either, and those that did
 // not answer.
-func (s *Store) Lift(ctx context.Context, q Request) (lifted, missing []string) {
+func (s *Store) Lift(ctx context.Context, q Query) (lifted, missing []string) {
 	q.Lift, q.LiftID = true, rand.Uint64()
 	_, missing = s.callAll(ctx, q, func(node string, a response) {
 		if a.Lifted {
@@ -108,7 +108,7 @@ func (s *Store) Lift(ctx context.Context, q Request) (lifted, missing []string) 
 }
 
 // callAll sends q to all nodes.
-func (s *Store) callAll(ctx context.Context, q Request, each func(string, response)) (answered, missing []string) {
+func (s *Store) callAll(ctx context.Context, q Query, each func(string, response)) (answered, missing []string) {
 	select {
 	case s.adminCalls <- struct{}{}:
 		defer func() { <-s.adminCalls }()
@@ -135,7 +135,7 @@ func (s *Store) callAll(ctx context.Context, q Request, each func(string, respon
 }
 
 func (s *Store) serveAdmin(_ context.Context, _ string, request []byte) ([]byte, error) {
-	var q Request
+	var q Query
 	if err := json.Unmarshal(request, &q); err != nil {
 		return nil, err
 	}
@@ -152,7 +152,7 @@ func (s *Store) serveAdmin(_ context.Context, _ string, request []byte) ([]byte,
 }
 
 // items returns the keys of this node that q selects.
-func (s *Store) items(q Request) (items []Item) {
+func (s *Store) items(q Query) (items []Item) {
 	matches := explain.KeyMatcher(inspect.ExplainQuery{Key: string(q.Key), Normalized: s.normalized(q)})
 	all := slices.DeleteFunc(s.List(q.Rule), func(b State) bool { return len(q.Key) > 0 && !matches(b.Key) })
 	for _, b := range all[:min(len(all), max(1, q.N), MaxListed)] {

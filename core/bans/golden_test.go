@@ -22,11 +22,11 @@ func keepJSON[T any](t *testing.T, name string, sample T) {
 
 func TestGoldenOfBans(t *testing.T) {
 	golden.Value(t, "bans-topic", adminTopic)
-	keepJSON(t, "bans-request", Request{Lift: true, Rule: "login", Key: []byte("k"), N: 1})
+	keepJSON(t, "bans-request", Query{Lift: true, Rule: "login", Key: []byte("k"), N: 1})
 	item := Item{Rule: "login", Key: []byte("k"), Left: 1, Level: 2, Denials: 3}
 	keepJSON(t, "bans-response", response{Lifted: true, Bans: []Item{item}})
 
-	keepJSON(t, "lift-request", Request{Lift: true, Rule: "login", Limit: "api", Normalized: []byte("k"), LiftID: 1})
+	keepJSON(t, "lift-request", Query{Lift: true, Rule: "login", Limit: "api", Normalized: []byte("k"), LiftID: 1})
 	keepJSON(t, "received-response", response{Bans: []Item{{Rule: "login", Received: true}}})
 	keepJSON(t, "limit-response", response{Bans: []Item{{Rule: "login", Limit: "api"}}})
 	golden.Value(t, "batch-topics", []string{offerTopic, batchTopic})

@@ -96,7 +96,7 @@ func TestManyLiftsAtOnce(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range 100 {
 			s.Deny(scope, fmt.Sprint(i), Denial{}, forAnHour)
-			wg.Go(func() { s.Lift(t.Context(), Request{Rule: "login", Key: fmt.Append(nil, i)}) })
+			wg.Go(func() { s.Lift(t.Context(), Query{Rule: "login", Key: fmt.Append(nil, i)}) })
 		}
 		wg.Wait()
 		time.Sleep(repeatAfter)

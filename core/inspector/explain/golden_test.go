@@ -15,7 +15,7 @@ func TestGoldenOfActivity(t *testing.T) {
 
 func TestGoldenOfDenials(t *testing.T) {
 	denials := []hybrid.Denials{
-		{Limit: "api", Key: "k", DryRun: true, Quota: hybrid.Quota{Plan: "pro"},
+		{Limit: "api", Key: "k", DryRun: true, Quota: hybrid.QuotaID{Plan: "pro"},
 			Cause: 1, Count: 2, First: 3, Last: 4},
 	}
 	golden.Value(t, "denials-question", inspect.ExplainQuery{Key: "k", Limit: "api"})

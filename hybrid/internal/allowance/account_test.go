@@ -16,7 +16,7 @@ func TestOvertakenReplyDoesNotReplaceTheBalance(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	policy := owner.NewPolicy("api", quota.Quota{}, meter)
+	policy := owner.NewPolicy("api", quota.ID{}, meter)
 	a := &Account{policy: &policy}
 	const first, second, third, now = 1e9, 2e9, 3e9, 4e9 // when the requests were sent, and when the replies arrive
 

@@ -42,7 +42,7 @@ func inSession(t *testing.T, maxMemory int64) session {
 	if err != nil {
 		t.Fatal(err)
 	}
-	policy := owner.NewPolicy("api", quota.Quota{}, meter)
+	policy := owner.NewPolicy("api", quota.ID{}, meter)
 	policy.HasAllowance = true
 	e := env.Env{Now: func() clock.Instant { return testNow }, Wake: func() {}}
 	s := session{policy: &policy, Table: NewTable(Config{Env: e, Tick: time.Second, SessionTTL: time.Minute,

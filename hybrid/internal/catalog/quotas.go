@@ -22,7 +22,7 @@ type Quotas struct {
 
 type quotaKey struct {
 	limit uint64 // a serial number; a pointer would make lookups allocate
-	quota quota.Quota
+	quota quota.ID
 }
 
 // size estimates the memory of the key's variant.
@@ -35,7 +35,7 @@ func (k *quotaKey) size() int64 {
 // For the directive, see [Inline.Recent].
 //
 //go:noinline
-func (c *Quotas) Recent(limit uint64, q quota.Quota) *Recent {
+func (c *Quotas) Recent(limit uint64, q quota.ID) *Recent {
 	r, _ := lazymap.Load(&c.recent.entries, quotaKey{limit, q})
 	return r
 }

@@ -34,7 +34,7 @@ func newHotKey(t *testing.T) *hotKey {
 	k.Entry = k.cache.Add(&Table{Count: func(_ *owner.Policy, _ string, allowed, tokens, denied, _ int64) {
 		k.allowed, k.tokens, k.denied = k.allowed+allowed, k.tokens+tokens, k.denied+denied
 	}}, "k", start)
-	k.Missed(new(owner.NewPolicy("api", quota.Quota{}, meter)), 1, start)
+	k.Missed(new(owner.NewPolicy("api", quota.ID{}, meter)), 1, start)
 	return k
 }
 
@@ -130,7 +130,7 @@ func TestTheBackoffInAFloodFitsTheRule(t *testing.T) {
 			t.Fatal(err)
 		}
 		k, denied := newHotKey(t), &owner.Reply{Status: owner.Denied, RetryAfter: time.Millisecond}
-		k.Missed(new(owner.NewPolicy("api", quota.Quota{}, meter)), 1, start)
+		k.Missed(new(owner.NewPolicy("api", quota.ID{}, meter)), 1, start)
 		first := k.CacheDenial(k.Policy(), 1, 0, denied, OneTick, start, start)
 		second := k.CacheDenial(k.Policy(), 1, 0, denied, OneTick, start, start)
 		if first != denied.RetryAfter || second != c.want {

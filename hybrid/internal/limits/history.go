@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/stats"
 	"github.com/jatah-io/jatah/internal/lib/clock"
 	"github.com/jatah-io/jatah/internal/lib/costs"
@@ -26,7 +27,7 @@ type Waits struct {
 	Count uint64
 	Cost  int64
 	Spec  *spec.Spec // with the quota that applied; do not modify it
-	Quota Quota
+	Quota quota.ID
 	Costs *costs.Table // the listed costs, which Spec lacks
 }
 

@@ -136,7 +136,7 @@ func (b *busyKey) sweep() (looked, evicted int) {
 
 func TestARefundThatFillsAKeyForgetsItsPlan(t *testing.T) {
 	b := newBusyKey(t, "token_bucket", bucket.Per(100, time.Hour))
-	b.policy = NewPolicy("api", quota.Quota{Plan: "pro"}, b.policy.Meter)
+	b.policy = NewPolicy("api", quota.ID{Plan: "pro"}, b.policy.Meter)
 	b.heat().do(Refund, 2, nil)
 	looked, _ := b.sweep()
 	expect.Equal(t, "records", looked, 0)

@@ -49,9 +49,9 @@ const (
 // Nodes send this struct to each other, so add new fields at its end.
 type Denials struct {
 	Limit, Key  string
-	DryRun      bool        // the requests were admitted anyway; such denials have their own entry
-	Quota       quota.Quota // of the last denial
-	Cause       Cause       // of the last denial
+	DryRun      bool     // the requests were admitted anyway; such denials have their own entry
+	Quota       quota.ID // of the last denial
+	Cause       Cause    // of the last denial
 	Count       int64
 	First, Last clock.Instant
 	Cost        int64 // of the last denial whose cost is known, or 0

@@ -44,7 +44,7 @@ const (
 	backupCopyTimeouts = 10
 )
 
-// Handler receives the outcome of a Request.
+// Handler receives the outcome of a Call.
 type Handler interface {
 	// Answered delivers the outcome of an attempt. If that is owner.Retry or owner.Unknown, it may call Client.Retry.
 	Answered(reply *owner.Reply, now clock.Instant)
@@ -71,8 +71,8 @@ const (
 // outlastsFailover reports whether the timeout is Client.FailoverTimeout.
 func (p Patience) outlastsFailover() bool { return p == Long || p == Persistent }
 
-// Request is one operation on its way to an owner, with all its attempts.
-type Request struct {
+// A Call is one operation on its way to an owner, with all its attempts.
+type Call struct {
 	Body     *owner.Request
 	Handler  Handler
 	Class    Class
@@ -98,7 +98,7 @@ type Request struct {
 	recallDelay time.Duration // by how much CPU limits may delay a recall, as the owner has said
 }
 
-// state is the state of a Request. Only Client.become changes it:
+// state is the state of a Call. Only Client.become changes it:
 //
 //	idle --Start--> queued --sent--> inFlight --reply--> idle --Retry--> backoff --due--> queued
 //
@@ -118,7 +118,7 @@ const (
 func (s state) waits() bool { return s != idle && s != expired }
 
 // become changes the state of a request, and keeps c.waiting in step.
-func (c *Client) become(r *Request, s state) {
+func (c *Client) become(r *Call, s state) {
 	switch {
 	case s.waits() && !r.state.waits():
 		r.index = len(c.waiting)
@@ -134,10 +134,10 @@ func (c *Client) become(r *Request, s state) {
 }
 
 // Awaited returns the node of the last attempt.
-func (r *Request) Awaited() *membership.Peer { return r.lane.to }
+func (r *Call) Awaited() *membership.Peer { return r.lane.to }
 
 // Expired reports whether the request has timed out. Call it only from Handler.Answered.
-func (r *Request) Expired() bool { return r.state == expired }
+func (r *Call) Expired() bool { return r.state == expired }
 
 // Timeout returns Config.Timeout, or more if members are far apart. to may be nil.
 func (c *Client) Timeout(to *membership.Peer) time.Duration {
@@ -151,7 +151,7 @@ func (c *Client) FailoverTimeout() time.Duration {
 }
 
 // startTimer sets the timeout of a new request, and bounds its deadline.
-func (c *Client) startTimer(r *Request, now clock.Instant) {
+func (c *Client) startTimer(r *Call, now clock.Instant) {
 	r.startedAt, r.progressAt = now, now
 	r.timeout = c.Timeout(c.target(r))
 	if r.Patience.outlastsFailover() {
@@ -203,7 +203,7 @@ func (c *Client) mayHaveLostLease(now clock.Instant) bool {
 // sending it to the fallback would give up exact counting for no good reason. So the timeout starts again with each
 // reply to the requests ahead. A handoff also delays the answers of healthy nodes, and extends the wait as the package
 // comment describes. The deadline bounds all of this.
-func (c *Client) expiry(r *Request, now clock.Instant) clock.Instant {
+func (c *Client) expiry(r *Call, now clock.Instant) clock.Instant {
 	m := c.cfg.Members
 	r.progressAt = max(r.progressAt, c.resumedAt)
 	// Replies count only for the first attempt. An owner that keeps answering owner.Retry would otherwise hold the
@@ -236,7 +236,7 @@ func (c *Client) expiry(r *Request, now clock.Instant) clock.Instant {
 }
 
 // throttledUntil returns until when CPU limits explain that a request has no result, or 0 if there are none.
-func (c *Client) throttledUntil(r *Request) clock.Instant {
+func (c *Client) throttledUntil(r *Call) clock.Instant {
 	m, l := c.cfg.Members, r.lane
 	//jatah:mutant take-outlasts-throttled-holder
 	delay := max(l.destination.throttling(m.CPUPeriod(l.to)), r.recallDelay)
@@ -269,7 +269,7 @@ func (c *Client) PatientUntil(p Patience, began, deadline, now clock.Instant) cl
 // its timeout, it could give up on that healthy node after a millisecond, and ask the new backup to act as the owner.
 // Both would then admit the same tokens. The restart counts as no later than maxExtension after the start, so that a
 // take still returns within 0.3 s.
-func (c *Client) noteFailover(r *Request, to *membership.Peer, now clock.Instant) {
+func (c *Client) noteFailover(r *Call, to *membership.Peer, now clock.Instant) {
 	if r.lane == nil || r.lane.to == to {
 		return
 	}
@@ -288,7 +288,7 @@ func (c *Client) lengthenInHandoff(timeout time.Duration, since clock.Instant) t
 }
 
 // isBehindLastReply reports whether the lane's last reply was to a message that left no later than r.
-func (r *Request) isBehindLastReply() bool {
+func (r *Call) isBehindLastReply() bool {
 	return r.state == queued || r.state == inFlight && r.lane.answeredSent <= r.Sent
 }
 
