@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/core/bans"
-	"github.com/jatah-io/jatah/core/inspector/overrides"
+	"github.com/jatah-io/jatah/core/inspector"
 	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/lib/web"
@@ -116,7 +116,7 @@ func (h *Handler) explanationsOf(key string, all *inspect.Explanations) bodies.E
 func (h *Handler) storedOverride(limit string, target spec.Override) *client.Override {
 	stored, ok := h.node.Inspect().Override(limit, target)
 	if !ok {
-		stored = overrides.Override{Limit: limit, Override: target}
+		stored = inspector.Override{Limit: limit, Override: target}
 	}
 	return new(overrideBody(stored))
 }

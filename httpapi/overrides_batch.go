@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/core/inspector/overrides"
+	"github.com/jatah-io/jatah/core/inspector"
 	"github.com/jatah-io/jatah/core/registry"
 	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/httpapi/limitdecode"
@@ -107,7 +107,7 @@ func (h *Handler) completeEntries(ctx context.Context, byLimit map[string][]*bat
 		use := h.useOf(limit)
 		for _, e := range entries {
 			if normal := use.normalize(e.override); !sameKeys(&normal, &e.override) {
-				e.result.Normalized = optionalBody(&overrides.Override{Limit: limit, Override: normal})
+				e.result.Normalized = optionalBody(&inspector.Override{Limit: limit, Override: normal})
 			}
 			if e.forWindow || e.result.Normalized != nil {
 				open = append(open, e)

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/jatah-io/jatah/core/inspector/stats"
+	"github.com/jatah-io/jatah/core/inspector"
 	"github.com/jatah-io/jatah/inspect"
 )
 
@@ -19,7 +19,7 @@ func TestAMemberThatHasLostItsLease(t *testing.T) {
 	info.UnderReplicated = 5
 	info.Loss = inspect.Loss{Partitions: 6, At: 7e9}
 	got := map[string]float64{}
-	for _, m := range ofSnapshot(stats.FullStats{}, info) {
+	for _, m := range ofSnapshot(inspector.FullStats{}, info) {
 		for _, sample := range m.Samples {
 			got[m.Prometheus] = sample.Value
 		}
@@ -36,7 +36,7 @@ func TestAMemberThatHasLostItsLease(t *testing.T) {
 }
 
 func TestSignsOfOverload(t *testing.T) {
-	all := ofSnapshot(stats.FullStats{Forward: inspect.ForwardStats{Late: 3}, Suspensions: 4}, inspect.Info{})
+	all := ofSnapshot(inspector.FullStats{Forward: inspect.ForwardStats{Late: 3}, Suspensions: 4}, inspect.Info{})
 	for name, want := range map[string]Sample{
 		"forward_failures_total":      {Value: 3, Labels: []string{"late"}},
 		"allowance_suspensions_total": {Value: 4},

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/core/inspector/explain"
+	"github.com/jatah-io/jatah/core/inspector"
 	"github.com/jatah-io/jatah/inspect"
 )
 
@@ -153,7 +153,7 @@ func (s *Store) serveAdmin(_ context.Context, _ string, request []byte) ([]byte,
 
 // items returns the keys of this node that q selects.
 func (s *Store) items(q Query) (items []Item) {
-	matches := explain.KeyMatcher(inspect.ExplainQuery{Key: string(q.Key), Normalized: s.normalized(q)})
+	matches := inspector.KeyMatcher(inspect.ExplainQuery{Key: string(q.Key), Normalized: s.normalized(q)})
 	all := slices.DeleteFunc(s.List(q.Rule), func(b State) bool { return len(q.Key) > 0 && !matches(b.Key) })
 	for _, b := range all[:min(len(all), max(1, q.N), MaxListed)] {
 		items = append(items, Item{

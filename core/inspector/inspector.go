@@ -1,65 +1,81 @@
 // Package inspector implements [inspect.Node], and the queries that only the HTTP API and the dashboard make. It never
-// changes a limit or a key.
+// changes a limit or a key. The name of a file begins with the question that it answers:
 //
-// This package only assembles the packages below it, each of which answers one question:
-//
-//   - [members]: who is in the cluster?
-//   - [overrides]: which overrides are set?
-//   - [keylist]: which keys are in use?
-//   - [stats]: how much traffic is there, and from which keys?
-//   - [events]: what has happened?
-//   - [explain]: why is this key denied?
-//   - [doctor]: what is wrong with the cluster?
-//
-// A package imports only those before it in this list, and package display.
+//   - members: who is in the cluster?
+//   - overrides: which overrides are set, and which have no effect? It reads only this node's copy of them.
+//   - keys: which keys are in use?
+//   - stats: how much traffic is there, and from which keys? The engine and the cluster do the counting.
+//   - events: what has happened? It also writes the log lines about members, outages and administrative changes.
+//   - explain: why is this key denied, and what has an override or a reset changed for it?
+//   - doctor: what is wrong with the cluster?
 //
 // A query of the whole cluster sends a request to each member and merges the responses. A member that does not respond
 // is named in the result, because operators need these queries most during an outage.
 package inspector
 
 import (
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/core/inspector/explain"
-	"github.com/jatah-io/jatah/core/inspector/internal/doctor"
-	"github.com/jatah-io/jatah/core/inspector/internal/events"
-	"github.com/jatah-io/jatah/core/inspector/internal/keylist"
-	"github.com/jatah-io/jatah/core/inspector/internal/members"
-	"github.com/jatah-io/jatah/core/inspector/overrides"
-	"github.com/jatah-io/jatah/core/inspector/stats"
+	"github.com/jatah-io/jatah/core/fanout"
 	"github.com/jatah-io/jatah/core/parts"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/inspect"
 )
 
-// Inspector reports on one node and its cluster, through the methods of its parts. It is safe for concurrent use.
+// Inspector reports on one node and its cluster. It is safe for concurrent use.
 type Inspector struct {
-	*members.Directory
-	*overrides.Lister
-	*keylist.Scanner
-	*stats.Collector
-	*events.Recorder
-	*explain.Explainer
-	*doctor.Checker
-
 	parts *parts.Parts
+
+	scans       chan struct{}           // a semaphore for the scans of this node's keys
+	listing     atomic.Pointer[listing] // the names for the next pages of the latest listing, or nil
+	dropListing *time.Timer
+
+	events  eventLog
+	watcher *watcher
+	changes changeSender
+
+	departures departures
+	handedOff  atomic.Bool // another member has adopted this node's history of denials
+
+	reports   reportCache
+	scaleDown scaleDown
+	checksMu  sync.Mutex
+	checks    []func() []inspect.Finding // from AddChecks
 }
 
-// New creates the inspector of a node. Call it before the node joins, so that it can answer the other members at once.
+// New creates the inspector of a node, and notes the node's start. Call it before the node joins, so that it can answer
+// the other members at once.
 func New(p *parts.Parts) *Inspector {
-	i := &Inspector{parts: p, Directory: members.New(p), Lister: overrides.New(p), Collector: stats.New(p),
-		Recorder: events.New(p)}
-	i.Scanner = keylist.New(p, i.Directory)
-	i.Explainer = explain.New(p, i.Directory, i.Scanner, i.Lister)
-	i.Checker = doctor.New(p, i.Directory, i.Collector, i.Recorder, i.Lister)
-	return i
+	in := &Inspector{parts: p, scans: make(chan struct{}, maxScans)}
+	in.dropListing = time.AfterFunc(0, func() { in.listing.Store(nil) })
+	health := func() hybrid.Health { return p.Engine.Health() } // the engine is made later
+	in.watcher = newWatcher(&in.events, p.Logger, p.Name, health)
+	in.Note(inspect.Event{Kind: inspect.EventStarted, Node: p.Name, Text: p.Name + " started"})
+
+	p.Topics.Handle(infoTopic, in.handleInfo)
+	p.Topics.Handle(scanTopic, in.handleScan)
+	p.Topics.Handle(statsTopic, in.handleStats)
+	p.Topics.Handle(topTopic, fanout.Typed(in.handleTop))
+	p.Topics.Handle(changesTopic, in.handleChanges)
+	p.Topics.Handle(denialsTopic, fanout.Typed(in.handleDenials))
+	p.Topics.Handle(adoptTopic, in.adoptDenials)
+	p.Topics.Handle(activityTopic, fanout.Typed(in.handleActivity))
+	p.Topics.Handle(widthsTopic, in.handleWidths)
+	p.Topics.Handle(doctorTopic, in.handleDoctor)
+	p.Topics.Handle(waitsTopic, in.handleWaits)
+	return in
 }
 
-// SetView passes a view of the members to the parts that compare it with the previous one.
-func (i *Inspector) SetView(v *cluster.View, now time.Time) {
-	i.Recorder.SetView(v, now)
-	i.Explainer.SetView(v)
-	i.Checker.SetView(v)
+// SetView notes the members that have come and gone since the previous view, and those that have gone without handing
+// off their history of denials.
+func (in *Inspector) SetView(v *cluster.View, now time.Time) {
+	in.watcher.view(v, now)
+	in.departures.view(v, in.parts.Engine.Now())
+	in.scaleDown.view(v)
 }
 
 // Published implements [inspect.Node].
-func (i *Inspector) Published(limit string) bool { return i.parts.Published(limit) }
+func (in *Inspector) Published(limit string) bool { return in.parts.Published(limit) }

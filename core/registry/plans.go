@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/jatah-io/jatah/core/inspector/overrides"
+	"github.com/jatah-io/jatah/core/inspector"
 	"github.com/jatah-io/jatah/core/internal/sources"
 	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
@@ -52,13 +52,13 @@ func (r *Registry) checkPlansKept(source sources.Source, name string, next *spec
 		return nil
 	}
 	return nodeerr.Explain(nodeerr.ErrPlanInUse, "the change removes %v from %q, but overrides use it; %s",
-		lost, name, overrides.KeepPlansAdvice)
+		lost, name, inspector.KeepPlansAdvice)
 }
 
 // logMissingPlans logs the plans that overrides name and the limit lacks, unless the last error has named the same.
 // The caller holds r.mu.
 func (r *Registry) logMissingPlans(name string) {
-	var missing overrides.PlanUse
+	var missing inspector.PlanUse
 	if current := r.inUse[name].Limit; current != nil {
 		missing = r.inspector.PlanUse(name).MissingFrom(current)
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/core/audit"
-	"github.com/jatah-io/jatah/core/inspector/overrides"
+	"github.com/jatah-io/jatah/core/inspector"
 	"github.com/jatah-io/jatah/core/internal/published"
 	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
@@ -24,7 +24,7 @@ type removal struct {
 // displaced one. The error is ErrChanged if the key has only others.
 func (r *Registry) RemoveOverride(
 	ctx context.Context, limit string, o spec.Override, setAt time.Time,
-) (overrides.Override, error) {
+) (inspector.Override, error) {
 	name := published.OverrideName(limit, o)
 	var done removal
 	err := r.removeEntry(ctx, limit, name, func() (err error) {
@@ -46,7 +46,7 @@ func (r *Registry) RemoveOverride(
 		r.Exclusively(func() { r.unconfirmed[name] = done })
 	}
 	if err != nil {
-		return overrides.Override{}, err
+		return inspector.Override{}, err
 	}
 	return r.inspector.DescribeOverride(done.removed), nil
 }

@@ -8,7 +8,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/jatah-io/jatah/core/inspector/display"
+	"github.com/jatah-io/jatah/internal/display"
 )
 
 // WriteText writes the report for a terminal.

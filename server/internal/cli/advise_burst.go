@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/core/inspector/display"
+	"github.com/jatah-io/jatah/internal/display"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 

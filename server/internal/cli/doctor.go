@@ -17,9 +17,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/core/inspector/display"
-	"github.com/jatah-io/jatah/core/inspector/overrides"
+	"github.com/jatah-io/jatah/core/inspector"
 	"github.com/jatah-io/jatah/httpapi/bodies"
+	"github.com/jatah-io/jatah/internal/display"
 	"github.com/jatah-io/jatah/server/internal/config"
 	"github.com/jatah-io/jatah/server/internal/daemon"
 	"github.com/jatah-io/jatah/server/internal/doctor"
@@ -170,19 +170,19 @@ func (d *diagnosis) predictReload(ctx context.Context, node *api, cfg *config.Co
 	if err != nil {
 		return err
 	}
-	use, counted := map[string]overrides.PlanUse{}, map[[3]string]bool{}
+	use, counted := map[string]inspector.PlanUse{}, map[[3]string]bool{}
 	for _, o := range all {
 		if id := [3]string{o.Limit, keysOf(&o), o.Plan}; o.Plan != "" && !counted[id] {
 			counted[id] = true
 			if use[o.Limit] == nil {
-				use[o.Limit] = overrides.PlanUse{}
+				use[o.Limit] = inspector.PlanUse{}
 			}
 			use[o.Limit][o.Plan]++
 		}
 	}
 	for _, l := range cfg.Limits {
 		if missing := use[l.Name].MissingFrom(&l); len(missing) > 0 {
-			d.add(doctor.Problemf("overrides", "In the file, "+overrides.KeepPlansAdvice+".",
+			d.add(doctor.Problemf("overrides", "In the file, "+inspector.KeepPlansAdvice+".",
 				"The limit %s in %s lacks %v, which overrides use. A reload does not remove such a plan, and after a "+
 					"restart those overrides have no effect.", l.Name, d.Config, missing))
 		}

@@ -1,0 +1,32 @@
+package inspector
+
+import (
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/test/kit/expect"
+)
+
+func TestALostHistoryIsNamedForADay(t *testing.T) {
+	const started, killed = clock.Instant(time.Hour), clock.Instant(2 * time.Hour)
+	d := departures{lost: []lostHistory{{Node: "app", Process: 1, At: killed}}}
+	for after, want := range map[time.Duration]int{23 * time.Hour: 1, 25 * time.Hour: 0} {
+		_, lost := d.report(started, killed.Add(after))
+		expect.Equal(t, "lost histories after "+after.String(), len(lost), want)
+	}
+}
+
+func TestALateViewLosesNoHistory(t *testing.T) {
+	var d departures
+	d.view(&cluster.View{Seq: 2, Self: "n1", Members: []cluster.Member{{Name: "n2", Incarnation: 1 << 60}}}, 1)
+	d.view(&cluster.View{Seq: 1, Self: "n1"}, 2)
+	expect.Equal(t, "lost histories", len(d.lost), 0)
+}
+
+func TestTheLastDenialMayBeOfADryRun(t *testing.T) {
+	k := probe{denied: hybrid.Denials{Last: 1, Cost: 1}, dryDenied: hybrid.Denials{Last: 2, Cost: 5}}
+	expect.Equal(t, "cost", k.lastDenials().Cost, 5)
+}
