@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/server/internal/uplot"
+	"github.com/jatah-io/jatah/server/internal/webui"
 )
 
 var (
@@ -47,10 +47,10 @@ func (r *Report) WriteHTML(w io.Writer) error {
 		return err
 	}
 	// A browser drops carriage returns before it checks a hash. A checkout on Windows may have them.
-	style := strings.ReplaceAll(uplot.Style+pageStyle, "\r", "")
-	script := strings.ReplaceAll(uplot.Script+pageScript, "\r", "")
+	style := strings.ReplaceAll(webui.ChartStyle+pageStyle, "\r", "")
+	script := strings.ReplaceAll(webui.ChartScript+pageScript, "\r", "")
 	p := page{
-		Report: r, Distributions: r.distributions(), License: uplot.License,
+		Report: r, Distributions: r.distributions(), License: webui.ChartLicense,
 		Style: template.CSS(style), Script: template.JS(script),
 		Policy: fmt.Sprintf("default-src 'none'; script-src %s; style-src %s; base-uri 'none'; form-action 'none'",
 			hashSource(script), hashSource(style)),

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/server/internal/uplot"
+	"github.com/jatah-io/jatah/server/internal/webui"
 )
 
 // reportWith returns a report in which every text is the given one.
@@ -63,7 +63,7 @@ func TestHTMLAllowsOnlyItsOwnScriptAndStyle(t *testing.T) {
 			t.Errorf("the policy lacks %s", want)
 		}
 	}
-	for _, want := range []string{"default-src 'none'", uplot.License} {
+	for _, want := range []string{"default-src 'none'", webui.ChartLicense} {
 		if !strings.Contains(readable, want) {
 			t.Errorf("the page lacks %q", want)
 		}

@@ -22,7 +22,6 @@ import (
 	"github.com/jatah-io/jatah/internal/display"
 	"github.com/jatah-io/jatah/server/internal/config"
 	"github.com/jatah-io/jatah/server/internal/daemon"
-	"github.com/jatah-io/jatah/server/internal/doctor"
 )
 
 const doctorHelp = `Finds problems in a cluster, and says how to fix them.
@@ -74,7 +73,7 @@ func (f *doctorFlags) run(ctx context.Context, w io.Writer) error {
 // examine checks the file, and queries the node. If no node runs there, it checks the machine instead. An error means
 // that it could not check what it was asked to.
 func (f *doctorFlags) examine(ctx context.Context) (*diagnosis, error) {
-	d := &diagnosis{Config: f.config, Answered: []string{}, Missing: []string{}, Findings: []doctor.Finding{}}
+	d := &diagnosis{Config: f.config, Answered: []string{}, Missing: []string{}, Findings: []finding{}}
 	var cfg *config.Config
 	if f.config != "" {
 		var err error
@@ -95,13 +94,13 @@ func (f *doctorFlags) examine(ctx context.Context) (*diagnosis, error) {
 	case f.config == "" || f.node.given:
 		return nil, err
 	case errors.As(err, new(runningError)):
-		d.add(doctor.Problemf("members", "Check --token-file, --ca, --cert, --key and --addr, and try again.",
+		d.add(problemf("members", "Check --token-file, --ca, --cert, --key and --addr, and try again.",
 			"The node at %s is running but did not report its health: %v.", d.Addr, err))
 	default:
-		d.add(doctor.Notef("members", "Start it, and try again.",
+		d.add(notef("members", "Start it, and try again.",
 			"No node answers at %s, so only the file and this machine were checked.", d.Addr))
 		if cfg != nil {
-			d.add(doctor.Startup(ctx, cfg)...)
+			d.add(startupFindings(ctx, cfg)...)
 		}
 	}
 	return d, nil
@@ -124,20 +123,20 @@ func localURL(cfg *config.Config) string {
 
 // diagnosis is the result of one run of doctor, as --json prints it.
 type diagnosis struct {
-	Config   string           `json:"config,omitempty"` // the file that was checked
-	Addr     string           `json:"addr"`             // the address that was queried
-	Node     string           `json:"node,omitempty"`   // the node that answered there, or ""
-	Answered []string         `json:"answered"`
-	Missing  []string         `json:"missing"`
-	Findings []doctor.Finding `json:"findings"`
+	Config   string    `json:"config,omitempty"` // the file that was checked
+	Addr     string    `json:"addr"`             // the address that was queried
+	Node     string    `json:"node,omitempty"`   // the node that answered there, or ""
+	Answered []string  `json:"answered"`
+	Missing  []string  `json:"missing"`
+	Findings []finding `json:"findings"`
 }
 
-func (d *diagnosis) add(findings ...doctor.Finding) { d.Findings = append(d.Findings, findings...) }
+func (d *diagnosis) add(findings ...finding) { d.Findings = append(d.Findings, findings...) }
 
 // byLevel sorts the findings. A level that only a newer node knows counts as a problem.
-func (d *diagnosis) byLevel() (problems, notes []doctor.Finding) {
+func (d *diagnosis) byLevel() (problems, notes []finding) {
 	for _, f := range d.Findings {
-		if f.Level == doctor.Note {
+		if f.Level == levelNote {
 			notes = append(notes, f)
 		} else {
 			problems = append(problems, f)
@@ -154,13 +153,13 @@ func (d *diagnosis) readConfig(path string, envoy daemon.NewEnvoy) (*config.Conf
 	case ok && unreadable.Path == path:
 		return nil, err
 	case err != nil:
-		d.add(doctor.Invalid(err)...)
+		d.add(invalidFindings(err)...)
 		return nil, nil
 	}
 	if err := envoy.Check(cfg); err != nil {
-		d.add(doctor.Invalid(err)...)
+		d.add(invalidFindings(err)...)
 	}
-	d.add(doctor.Config(sources, &cfg)...)
+	d.add(ConfigFindings(sources, &cfg)...)
 	return &cfg, nil
 }
 
@@ -182,7 +181,7 @@ func (d *diagnosis) predictReload(ctx context.Context, node *api, cfg *config.Co
 	}
 	for _, l := range cfg.Limits {
 		if missing := use[l.Name].MissingFrom(&l); len(missing) > 0 {
-			d.add(doctor.Problemf("overrides", "In the file, "+inspector.KeepPlansAdvice+".",
+			d.add(problemf("overrides", "In the file, "+inspector.KeepPlansAdvice+".",
 				"The limit %s in %s lacks %v, which overrides use. A reload does not remove such a plan, and after a "+
 					"restart those overrides have no effect.", l.Name, d.Config, missing))
 		}
@@ -195,7 +194,7 @@ func (d *diagnosis) query(ctx context.Context, node *api) error {
 	r, err := node.call(ctx, http.MethodGet, "/v1/doctor", nil, http.StatusOK)
 	switch status := r.Status; {
 	case status == http.StatusServiceUnavailable:
-		d.add(doctor.Problemf("members", "Wait until /readyz says 200, and try again.",
+		d.add(problemf("members", "Wait until /readyz says 200, and try again.",
 			"The node at %s is starting or stopping: %v.", node.base, err))
 		return nil
 	case status == http.StatusNotFound:
@@ -229,8 +228,8 @@ func (d *diagnosis) print(w io.Writer) {
 		fmt.Fprintln(w)
 	}
 	problems, notes := d.byLevel()
-	printFindings(w, doctor.Problem, problems)
-	printFindings(w, doctor.Note, notes)
+	printFindings(w, levelProblem, problems)
+	printFindings(w, levelNote, notes)
 	if len(d.Findings) > 0 {
 		fmt.Fprintln(w)
 	}
@@ -244,7 +243,7 @@ func (d *diagnosis) print(w io.Writer) {
 	}
 }
 
-func printFindings(w io.Writer, level string, findings []doctor.Finding) {
+func printFindings(w io.Writer, level string, findings []finding) {
 	for _, f := range findings {
 		fmt.Fprintf(w, "\n%s (%s): %s\n  %s\n", level, printable(f.Check), printable(f.Problem), printable(f.Advice))
 	}

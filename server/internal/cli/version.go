@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	_ "embed"
 	"fmt"
 	"runtime"
 
@@ -9,7 +10,6 @@ import (
 
 	"github.com/jatah-io/jatah/internal/lib/buildinfo"
 	"github.com/jatah-io/jatah/server/internal/daemon"
-	"github.com/jatah-io/jatah/server/internal/licenses"
 )
 
 // stamped sets the version for a build without Git history, as in a container:
@@ -32,7 +32,7 @@ func versionCommand(envoy daemon.NewEnvoy) *cobra.Command {
 			}
 			fmt.Fprintln(cmd.OutOrStdout(), line)
 			if withLicenses {
-				fmt.Fprint(cmd.OutOrStdout(), "\n", licenses.Text)
+				fmt.Fprint(cmd.OutOrStdout(), "\n", licenses)
 			}
 			return nil
 		},
@@ -40,3 +40,9 @@ func versionCommand(envoy daemon.NewEnvoy) *cobra.Command {
 	cmd.Flags().BoolVar(&withLicenses, "licenses", false, "also print the licences of everything in a release")
 	return cmd
 }
+
+// licenses has the licences and notices of Jatah, Go, all linked modules and the dashboard's chart library.
+// The command "go generate ./..." rewrites it.
+//
+//go:embed licenses.txt
+var licenses string

@@ -1,4 +1,5 @@
-// Package config reads the settings of `jatah serve`.
+// Package config reads the settings of `jatah serve`. A [Reloader] applies changed files to a running node, in the
+// server and in programs that embed a node.
 //
 // There are three layers: the YAML file with the files of limits_dir, the environment, and the flags. A later layer
 // wins. It replaces a list, or a limit of the same name, as a whole. A field is one setting. It has a path

@@ -23,12 +23,12 @@ var licenseFile = regexp.MustCompile(`(?i)^((un)?licen[cs]e|copying|copyright|no
 func writeLicenses() {
 	files := map[string]string{ // by title
 		"Jatah":                   "LICENSE",
-		"uPlot, in the dashboard": "server/internal/uplot/uplot-license.txt",
+		"uPlot, in the dashboard": "server/internal/webui/uplot-license.txt",
 	}
 	for _, system := range []string{"linux", "darwin", "windows"} {
 		findLicenses(system, files)
 	}
-	write("server/internal/licenses/licenses.txt", joinLicenses(files))
+	write("server/internal/cli/licenses.txt", joinLicenses(files))
 }
 
 // findLicenses adds the licence files that cover the program's packages: from each package up to the top of its module.

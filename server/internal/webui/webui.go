@@ -1,5 +1,5 @@
 // Package webui serves the files of the dashboard and the playground, and holds those that they share: the style sheet,
-// the theme switch and the icon.
+// the theme switch, the icon and the chart library. The report of "jatah advise" uses that library too.
 package webui
 
 import (
@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/web"
-	"github.com/jatah-io/jatah/server/internal/uplot"
 )
 
 //go:embed assets
@@ -34,8 +33,8 @@ type File struct {
 func Files(page embed.FS) map[string]File {
 	kinds := map[string]string{".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8",
 		".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml", ".txt": "text/plain; charset=utf-8"}
-	bodies := map[string][]byte{"uplot.js": []byte(uplot.Script), "uplot.css": []byte(uplot.Style),
-		"uplot-license.txt": []byte(uplot.License)}
+	bodies := map[string][]byte{"uplot.js": []byte(ChartScript), "uplot.css": []byte(ChartStyle),
+		"uplot-license.txt": []byte(ChartLicense)}
 	for _, embedded := range []embed.FS{shared, page} {
 		files, _ := embedded.ReadDir("assets") // Embedded files are always readable.
 		for _, f := range files {
@@ -86,3 +85,18 @@ func setSecurityHeaders(head http.Header) {
 	head.Set("Referrer-Policy", "no-referrer")
 	head.Set("Cross-Origin-Resource-Policy", "same-origin")
 }
+
+// ChartScript is the chart library uPlot, unchanged. It defines the global name uPlot.
+//
+//go:embed uplot.js
+var ChartScript string
+
+// ChartStyle is the style sheet that the library needs.
+//
+//go:embed uplot.css
+var ChartStyle string
+
+// ChartLicense is the notice that must go with each copy of the library.
+//
+//go:embed uplot-license.txt
+var ChartLicense string

@@ -318,7 +318,7 @@ func TestTheImageIsPinnedAndHasLicences(t *testing.T) {
 			t.Errorf("no digest: %s", line)
 		}
 	}
-	if !strings.Contains(text, " server/internal/licenses/licenses.txt /licenses/") {
+	if !strings.Contains(text, " server/internal/cli/licenses.txt /licenses/") {
 		t.Error("the licences are not copied")
 	}
 }

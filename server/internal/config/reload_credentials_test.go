@@ -1,4 +1,4 @@
-package reload
+package config
 
 import (
 	"fmt"
@@ -13,14 +13,13 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
-	"github.com/jatah-io/jatah/server/internal/config"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/testca"
 )
 
 func tokenOf(name string) string { return name + strings.Repeat("0", 30) }
 
-func tokensFile(names ...string) string {
+func tokensOf(names ...string) string {
 	text := "tokens:\n"
 	for _, name := range names {
 		text += fmt.Sprintf("- {name: %s, role: admin, token: %s}\n", name, tokenOf(name))
@@ -38,7 +37,7 @@ func (g *reloadingNode) change(name, content string) {
 // serveAPI runs the reloader with an HTTP API, and returns a function that gives the status of a call with a token.
 func (g *reloadingNode) serveAPI() func(name string) int {
 	api := httpapi.New(g.node, httpapi.Config{Access: g.current.Access()})
-	g.Parts = []Part{func(next config.Config) (func(), error) { return func() { api.SetAccess(next.Access()) }, nil }}
+	g.Parts = []ReloadPart{func(next Config) (func(), error) { return func() { api.SetAccess(next.Access()) }, nil }}
 	g.running()
 	return func(name string) int {
 		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/v1/limits", nil)
@@ -62,7 +61,7 @@ func TestATokenCanBeRevokedWhileAReloadIsRejected(t *testing.T) {
 			a := testca.New(t, t.TempDir(), "ca.pem")
 			a.Sign("n1", time.Now().Add(time.Hour))
 			files := &reloadingNode{t: t, dir: a.Dir}
-			files.save("tokens", tokensFile("ops", "leaked"))
+			files.save("tokens", tokensOf("ops", "leaked"))
 			files.save("jatah.yaml", access+withPlan)
 			synctest.Test(t, func(t *testing.T) {
 				g := startReloadingNode(t, a.Dir)
@@ -71,7 +70,7 @@ func TestATokenCanBeRevokedWhileAReloadIsRejected(t *testing.T) {
 				g.change(c.file, c.content)
 				expect.Equal(t, "before the revocation", status("leaked"), http.StatusOK)
 
-				g.change("tokens", tokensFile("ops"))
+				g.change("tokens", tokensOf("ops"))
 				expect.Equal(t, "the revoked token", status("leaked"), http.StatusUnauthorized)
 				g.expect("the rest stays rejected", 0, 2, "api=5/min")
 
@@ -122,7 +121,7 @@ func TestTokensCloseAPortThatInsecureHTTPKeptOpen(t *testing.T) {
 	const open = "http: 0.0.0.0:1\ninsecure_http: true\n" + oneLimit
 	withReloader(t, open, func(t *testing.T, g *reloadingNode) {
 		status := g.serveAPI()
-		g.change("tokens", tokensFile("ops"))
+		g.change("tokens", tokensOf("ops"))
 		expect.Equal(t, "a stranger at the open port", status("stranger"), http.StatusOK)
 		g.change("jatah.yaml", open+"tokens_file: tokens\n")
 		expect.Equal(t, "statuses", []int{status("ops"), status("stranger")}, []int{200, 401})

@@ -1,5 +1,4 @@
-// Package reload applies changed files to a running node, in the server and in programs that embed a node.
-package reload
+package config
 
 import (
 	"context"
@@ -20,7 +19,6 @@ import (
 	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/server/internal/config"
 )
 
 const (
@@ -35,38 +33,38 @@ const (
 	maxLogged = 20
 )
 
-// Part prepares the reload of something other than limits. It changes nothing itself, but returns an error or a
+// ReloadPart prepares the reload of something other than limits. It changes nothing itself, but returns an error or a
 // function that cannot fail. The reloader calls that function while both the old and the new limits exist.
-type Part func(next config.Config) (change func(), err error)
+type ReloadPart func(next Config) (change func(), err error)
 
 // Reloader applies changed files to a running node. It checks everything first, so an error changes nothing but the
 // credentials. Set Parts before Start. Apart from the atomic fields, only the goroutine of run uses it
 // after that.
 type Reloader struct {
-	Parts []Part
+	Parts []ReloadPart
 
 	node   *jatah.Node
 	log    *slog.Logger
 	counts *parts.Reloads
 
-	started config.Config   // the first configuration; some fields need a restart
-	current config.Config   // the last applied configuration, with the ports that are open
-	applied *config.Sources // the snapshot that has given current
-	last    *config.Sources // the last snapshot that was applied or rejected
-	refused *config.Config  // that of last, if it waits until no override names the plans that it removes
+	started Config   // the first configuration; some fields need a restart
+	current Config   // the last applied configuration, with the ports that are open
+	applied *Sources // the snapshot that has given current
+	last    *Sources // the last snapshot that was applied or rejected
+	refused *Config  // that of last, if it waits until no override names the plans that it removes
 
-	candidate     *config.Sources // a changed snapshot that the next poll must confirm, or nil
-	unstableReads int             // polls in a row that have found a new change
-	hangupPending bool            // a SIGHUP waits until the files can be read
+	candidate     *Sources // a changed snapshot that the next poll must confirm, or nil
+	unstableReads int      // polls in a row that have found a new change
+	hangupPending bool     // a SIGHUP waits until the files can be read
 
 	rejected    atomic.Bool              // the last reload failed
 	unreadable  atomic.Bool              // the last read failed for lack of resources
 	needRestart atomic.Pointer[[]string] // the changed settings that a reload cannot apply
 }
 
-// New returns a reloader for a node that runs with cfg, which the sources have given. It logs the warnings of each
-// reload, and reports to the node's metrics and doctor.
-func New(n *jatah.Node, sources *config.Sources, cfg config.Config) *Reloader {
+// NewReloader returns a reloader for a node that runs with cfg, which the sources have given. It logs the warnings of
+// each reload, and reports to the node's metrics and doctor.
+func NewReloader(n *jatah.Node, sources *Sources, cfg Config) *Reloader {
 	p := (*core.Node)(n).Parts()
 	r := &Reloader{node: n, log: p.Logger, counts: &p.Reloads, started: cfg, current: cfg, applied: sources, last: sources}
 	n.Inspect().AddChecks(r.findings)
@@ -153,7 +151,7 @@ func (r *Reloader) reloadForHangup() {
 
 // checkReadable reports whether a snapshot is usable, and logs when that changes. A lack of resources is no reason to
 // reject the files.
-func (r *Reloader) checkReadable(s *config.Sources) bool {
+func (r *Reloader) checkReadable(s *Sources) bool {
 	err := s.ResourceErr()
 	switch {
 	case err != nil && !r.unreadable.Load():
@@ -166,10 +164,10 @@ func (r *Reloader) checkReadable(s *config.Sources) bool {
 	return err == nil
 }
 
-func same(a, b *config.Sources) bool { return a.Fingerprint() == b.Fingerprint() }
+func same(a, b *Sources) bool { return a.Fingerprint() == b.Fingerprint() }
 
 // reload applies a snapshot, or logs why it cannot.
-func (r *Reloader) reload(why string, s *config.Sources) {
+func (r *Reloader) reload(why string, s *Sources) {
 	r.last, r.refused = s, nil
 	r.dropCandidate()
 	before := r.current
@@ -199,7 +197,7 @@ func (r *Reloader) reload(why string, s *config.Sources) {
 
 // reloadCredentials applies the changed credentials of a rejected snapshot to the running configuration, each kind by
 // itself, so that no error in another file keeps a leaked token valid or lets a certificate expire.
-func (r *Reloader) reloadCredentials(rejected *config.Sources) {
+func (r *Reloader) reloadCredentials(rejected *Sources) {
 	kinds := [][]string{{r.current.TokensFile}, {r.current.SecretFile}}
 	if t := r.current.TLS; t != nil {
 		kinds = append(kinds, []string{t.CertFile, t.KeyFile, t.ClientCAFile})
@@ -233,8 +231,8 @@ func (r *Reloader) record(err error) {
 // logRejection logs one line for each error.
 func (r *Reloader) logRejection(why string, err error) {
 	lines := []string{err.Error()}
-	if all, ok := errors.AsType[config.Problems](err); ok {
-		lines = convert.All(all[:min(len(all), maxLogged)], config.Problem.Error)
+	if all, ok := errors.AsType[Problems](err); ok {
+		lines = convert.All(all[:min(len(all), maxLogged)], Problem.Error)
 		if more := len(all) - len(lines); more > 0 {
 			lines = append(lines, fmt.Sprintf("%d more errors; `jatah check` shows all", more))
 		}
@@ -245,7 +243,7 @@ func (r *Reloader) logRejection(why string, err error) {
 }
 
 // apply applies what it can of a snapshot. It returns the changed fields that need a restart.
-func (r *Reloader) apply(s *config.Sources) (needRestart []string, err error) {
+func (r *Reloader) apply(s *Sources) (needRestart []string, err error) {
 	if err := s.CheckNotEmpty(); err != nil {
 		return nil, err
 	}
@@ -253,7 +251,7 @@ func (r *Reloader) apply(s *config.Sources) (needRestart []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	next, held := config.Reloaded(r.current, written)
+	next, held := Reloaded(r.current, written)
 	var changes []func()
 	for _, prepare := range r.Parts {
 		change, err := prepare(next)
@@ -270,7 +268,7 @@ func (r *Reloader) apply(s *config.Sources) (needRestart []string, err error) {
 	}
 	r.current, r.applied = next, s
 	next.LogWarnings(r.log)
-	return append(config.NeedRestart(r.started, written), held...), nil
+	return append(NeedRestart(r.started, written), held...), nil
 }
 
 // setLimits adds the new limits, changes the parts, and then removes the old limits. So a part always finds the limits

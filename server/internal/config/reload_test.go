@@ -1,4 +1,4 @@
-package reload
+package config
 
 import (
 	"context"
@@ -16,7 +16,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah/server/internal/config"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/substr"
 	"github.com/jatah-io/jatah/test/kit/testca"
@@ -35,7 +34,7 @@ type reloadingNode struct {
 
 func startReloadingNode(t *testing.T, dir string) *reloadingNode {
 	t.Helper()
-	sources := config.Read(filepath.Join(dir, "jatah.yaml"), nil, nil)
+	sources := Read(filepath.Join(dir, "jatah.yaml"), nil, nil)
 	cfg, err := sources.Config()
 	if err != nil {
 		t.Fatal(err)
@@ -47,7 +46,7 @@ func startReloadingNode(t *testing.T, dir string) *reloadingNode {
 			t.Log(logged)
 		}
 	})
-	return &reloadingNode{New(node, sources, cfg), t, dir, logged, make(chan os.Signal, 1)}
+	return &reloadingNode{NewReloader(node, sources, cfg), t, dir, logged, make(chan os.Signal, 1)}
 }
 
 // rejections returns the errors that the log gives for rejected configurations, one in each line.
@@ -133,7 +132,7 @@ func TestTheDoctorKnowsWhatAReloadLeftUndone(t *testing.T) {
 func TestAReloadThatHangsDoesNotKeepTheProcess(t *testing.T) {
 	withReloader(t, oneLimit, func(t *testing.T, g *reloadingNode) {
 		hangs, free := make(chan struct{}), make(chan struct{})
-		g.Parts = append(g.Parts, func(config.Config) (func(), error) {
+		g.Parts = append(g.Parts, func(Config) (func(), error) {
 			close(hangs)
 			<-free
 			return nil, errors.New("too late")
@@ -325,7 +324,7 @@ func TestPartsChangeWithTheLimits(t *testing.T) {
 	withReloader(t, oneLimit+"  - {name: old, rate: 1/s}\n", func(t *testing.T, g *reloadingNode) {
 		reject, present := errors.New("the rules are wrong"), ""
 		verdict := reject
-		g.Parts = []Part{func(next config.Config) (func(), error) {
+		g.Parts = []ReloadPart{func(next Config) (func(), error) {
 			if len(next.Limits) != 2 {
 				t.Errorf("the part sees %+v", next.Limits)
 			}
@@ -410,7 +409,7 @@ func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {
 			files.save("jatah.yaml", c.before+oneLimit)
 			g := startReloadingNode(t, a.Dir)
 			var got string
-			g.Parts = []Part{func(next config.Config) (func(), error) { return func() { got = rulesOf(next) }, nil }}
+			g.Parts = []ReloadPart{func(next Config) (func(), error) { return func() { got = rulesOf(next) }, nil }}
 			g.save("jatah.yaml", c.after+twoLimits)
 			for range 2 { // the second reload must not take the first one's ports for open
 				g.reload("a test", g.last.Reread())
@@ -425,7 +424,7 @@ func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {
 }
 
 // rulesOf names the access rules of a configuration.
-func rulesOf(cfg config.Config) string {
+func rulesOf(cfg Config) string {
 	var names []string
 	access := cfg.Access()
 	if access.Tokens != nil {

@@ -1,4 +1,4 @@
-package doctor_test
+package cli
 
 import (
 	"errors"
@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/server/internal/config"
-	"github.com/jatah-io/jatah/server/internal/doctor"
 )
 
 func write(t *testing.T, path, text string, mode os.FileMode) string {
@@ -22,14 +21,14 @@ func write(t *testing.T, path, text string, mode os.FileMode) string {
 }
 
 // examine runs all checks on a file in dir. It returns the findings, and their levels and checks as one text.
-func examine(t *testing.T, dir, text string) (all []doctor.Finding, summary string) {
+func examine(t *testing.T, dir, text string) (all []finding, summary string) {
 	t.Helper()
 	sources := config.Read(write(t, filepath.Join(dir, "jatah.yaml"), text, 0o600), []string{"XDG_STATE_HOME=" + dir}, nil)
 	cfg, err := sources.Config()
 	if err != nil {
-		all = doctor.Invalid(err)
+		all = invalidFindings(err)
 	} else {
-		all = append(doctor.Config(sources, &cfg), doctor.Startup(t.Context(), &cfg)...)
+		all = append(ConfigFindings(sources, &cfg), startupFindings(t.Context(), &cfg)...)
 	}
 	var found []string
 	for _, f := range all {
