@@ -1,6 +1,4 @@
-// Package misses counts requests for unknown limits and plans, so that the log, the metrics and the doctor can report a
-// misspelled name.
-package misses
+package stats
 
 import (
 	"fmt"
@@ -9,7 +7,8 @@ import (
 	"time"
 )
 
-// A Miss is a request for a limit that does not exist, or for a plan that its limit lacks.
+// A Miss is a request for a limit that does not exist, or for a plan that its limit lacks. The log, the metrics
+// and the doctor report it, because the name may be misspelled.
 type Miss struct {
 	limit string
 	plan  string // quoted and shortened, because a client may have chosen it; "" if the limit does not exist
@@ -24,16 +23,16 @@ func (m Miss) String() string {
 	return fmt.Sprintf("the limit %q has no plan %s, so its default quota applies", m.limit, m.plan)
 }
 
-// Counter counts the misses of the middleware, and samples one a minute for each limit and kind. The engine holds it
+// Misses counts the misses of the middleware, and samples one a minute for each limit and kind. The engine holds it
 // because a middleware may have nothing but the handle of a removed limit. It is safe for concurrent use.
-type Counter struct {
+type Misses struct {
 	mu            sync.Mutex
 	limits, plans uint64
 	samples       []Miss
 }
 
 // Note counts a miss, and returns it if it is sampled. Only the plan may come from a client.
-func (c *Counter) Note(limit, plan string) (miss Miss, sampled bool) {
+func (c *Misses) Note(limit, plan string) (miss Miss, sampled bool) {
 	miss = Miss{limit: limit, At: time.Now()}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -54,7 +53,7 @@ func (c *Counter) Note(limit, plan string) (miss Miss, sampled bool) {
 }
 
 // Read returns the counts by kind, and the latest samples that are at most ten minutes old.
-func (c *Counter) Read() (counts map[string]uint64, recent []Miss) {
+func (c *Misses) Read() (counts map[string]uint64, recent []Miss) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return map[string]uint64{"limit": c.limits, "plan": c.plans}, slices.DeleteFunc(slices.Clone(c.samples), Miss.expired)
