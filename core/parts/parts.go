@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/core/internal/published"
 	"github.com/jatah-io/jatah/core/statefile"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/lib/timergrid"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 )
 
 // Parts has the components of one node. core.Open sets the fields, and they do not change after it returns.
@@ -23,7 +23,7 @@ type Parts struct {
 	Expect                              int
 	IsInstance                          bool
 	Logger                              *slog.Logger
-	Grid                                timergrid.Grid // zero for a standalone node
+	Grid                                clock.Grid // zero for a standalone node
 
 	// Embedded is true for a node of Start, and false for the node of a server. Nobody supervises an embedded node, and
 	// its program must keep serving, so such a node never ends by itself.

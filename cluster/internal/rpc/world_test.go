@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 	"github.com/jatah-io/jatah/internal/lib/roundtrip"
-	"github.com/jatah-io/jatah/internal/lib/timergrid"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/scale"
 )
@@ -126,7 +126,7 @@ func (w *world) start(i int) *node {
 		Name: fmt.Sprint("n", i), Incarnation: rand.Uint64() | 1<<63, PacketSize: 1400, Membership: n,
 		Handlers: Handlers{Request: n.handleRequest, Call: n.handleCall},
 		Spawn:    func(f func()) bool { go f(); return true },
-		Grid:     timergrid.New(),
+		Grid:     clock.NewGrid(),
 	})
 	go n.readLoop()
 	return n

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/lib/timergrid"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
@@ -134,7 +134,7 @@ func TestOnlyManyDatagramsWakeTheNodeForTheWatchdog(t *testing.T) {
 	for datagrams, want := range map[int]time.Duration{1: step, fewDatagrams - 1: step, fewDatagrams: handoffAfter} {
 		synctest.Test(t, func(t *testing.T) {
 			handedOff, began := make(chan struct{}), time.Now()
-			in := &receiveQueue{handle: func([]byte) {}, startReader: func() { close(handedOff) }, grid: timergrid.New()}
+			in := &receiveQueue{handle: func([]byte) {}, startReader: func() { close(handedOff) }, grid: clock.NewGrid()}
 			in.grid.SetStep(step)
 			for range datagrams - 1 {
 				in.deliver([]byte{1})

@@ -1,11 +1,11 @@
-package timergrid_test
+package clock_test
 
 import (
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/lib/timergrid"
+	"github.com/jatah-io/jatah/internal/lib/clock"
 	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
@@ -14,18 +14,18 @@ func TestWaitsEndOnTheGrid(t *testing.T) {
 		{0, 100, 100}, {3, 97, 97}, {90, 10, 110}, {200, 100, 100}, {1251, 49, 149},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			g := timergrid.New()
+			g := clock.NewGrid()
 			time.Sleep(c.at)
 			expect.Equal(t, "Next", g.Next(100), c.next)
 			expect.Equal(t, "Nearest", g.Nearest(100), c.nearest)
-			expect.Equal(t, "Nearest without an origin", timergrid.Grid{}.Nearest(100), 100)
+			expect.Equal(t, "Nearest without an origin", clock.Grid{}.Nearest(100), 100)
 		})
 	}
 }
 
 func TestRestartMovesAllCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := timergrid.New()
+		g := clock.NewGrid()
 		copied := g
 		time.Sleep(7 * time.Nanosecond)
 		g.Restart()
@@ -36,7 +36,7 @@ func TestRestartMovesAllCopies(t *testing.T) {
 
 func TestRoundUpNeverShortensATimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := timergrid.New()
+		g := clock.NewGrid()
 		copied := g
 		time.Sleep(130)
 		expect.Equal(t, "before SetStep", copied.RoundUp(5), 5)

@@ -1,24 +1,24 @@
-// Package timergrid coalesces the periodic timers of a node.
-//
-// A timer that fires alone wakes about four threads of an idle process, which costs far more than the work that it
-// starts. So all periods count from one origin, and a timer of 500 ms fires together with every fifth one of 100 ms.
-package timergrid
+package clock
 
 import (
 	"sync/atomic"
 	"time"
 )
 
-// Grid is the origin of a node's periods. Each node has its own, because servers would get their load in bursts if all
-// nodes ticked in step. The zero value moves no timer. A Grid is safe for concurrent use.
+// A Grid coalesces the periodic timers of a node. A timer that fires alone wakes about four threads of an idle process,
+// which costs far more than the work that it starts. So all periods count from one origin, and a timer of 500 ms fires
+// together with every fifth one of 100 ms.
+//
+// Each node has its own, because servers would get their load in bursts if all nodes ticked in step. The zero value
+// moves no timer. A Grid is safe for concurrent use.
 type Grid struct {
 	// All copies share both.
 	origin *atomic.Pointer[time.Time]
 	step   *atomic.Int64
 }
 
-// New returns a grid that begins now.
-func New() Grid {
+// NewGrid returns a grid that begins now.
+func NewGrid() Grid {
 	g := Grid{new(atomic.Pointer[time.Time]), new(atomic.Int64)}
 	g.Restart()
 	return g
@@ -31,8 +31,8 @@ func (g Grid) Restart() {
 	}
 }
 
-// SetStep records that the node wakes at each multiple of step. It is not an argument of New, because an instance
-// learns its sync interval from the servers.
+// SetStep records that the node wakes at each multiple of step. It is not an argument of NewGrid, because an
+// instance learns its sync interval from the servers.
 func (g Grid) SetStep(step time.Duration) {
 	if g.step != nil {
 		g.step.Store(int64(step))
