@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/httpapi/bodies"
+	"github.com/jatah-io/jatah/internal/frontend/bodies"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/testclient"
 )

@@ -9,9 +9,9 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/core/audit"
-	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/lib/wire"
+	"github.com/jatah-io/jatah/internal/nodeerr"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/frontend/bodies"
 	"github.com/jatah-io/jatah/test/kit/expect"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/core/bans"
 	"github.com/jatah-io/jatah/core/inspector"
-	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/frontend/bodies"
 	"github.com/jatah-io/jatah/internal/lib/web"
 	"github.com/jatah-io/jatah/internal/spec"
 )

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/httpapi/bodies"
+	"github.com/jatah-io/jatah/internal/frontend/bodies"
 	"github.com/jatah-io/jatah/test/kit/expect"
 )
 

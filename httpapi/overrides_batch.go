@@ -10,8 +10,8 @@ import (
 
 	"github.com/jatah-io/jatah/core/inspector"
 	"github.com/jatah-io/jatah/core/registry"
-	"github.com/jatah-io/jatah/httpapi/bodies"
-	"github.com/jatah-io/jatah/httpapi/limitdecode"
+	"github.com/jatah-io/jatah/internal/frontend/bodies"
+	"github.com/jatah-io/jatah/internal/frontend/limitdecode"
 	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/decode"
 	"github.com/jatah-io/jatah/internal/lib/parallel"

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/jatah-io/jatah/httpapi/bodies"
+	"github.com/jatah-io/jatah/internal/frontend/bodies"
 	"github.com/jatah-io/jatah/test/kit/expect"
 )
 

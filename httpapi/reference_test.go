@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/httpapi/bodies"
+	"github.com/jatah-io/jatah/internal/frontend/bodies"
 )
 
 const referencePage = "../docs/reference/http-api.md"

@@ -9,8 +9,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/frontend/render"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/middleware/render"
 	"github.com/jatah-io/jatah/test/kit/expect"
 )
 

@@ -3,7 +3,7 @@ package httpapi
 import (
 	"fmt"
 
-	"github.com/jatah-io/jatah/httpapi/auth"
+	"github.com/jatah-io/jatah/internal/frontend/auth"
 )
 
 // Role is a set of permissions. Combine roles with |.

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/lib/wire"
+	"github.com/jatah-io/jatah/internal/nodeerr"
 )
 
 // A rolling restart stops the next node as soon as this one is ready. Any partition may have a new backup by then, also

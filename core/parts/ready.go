@@ -4,9 +4,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/lib/chans"
+	"github.com/jatah-io/jatah/internal/nodeerr"
 )
 
 // outageAfter is how long a node must be without a lease before it assumes an outage, and stops waiting for its keys or

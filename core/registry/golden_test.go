@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/jatah-io/jatah/core/nodeerr"
+	"github.com/jatah-io/jatah/internal/nodeerr"
 	"github.com/jatah-io/jatah/test/kit/golden"
 )
 

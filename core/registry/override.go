@@ -10,12 +10,12 @@ import (
 
 	"github.com/jatah-io/jatah/core/audit"
 	"github.com/jatah-io/jatah/core/internal/published"
-	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/lib/budget"
 	"github.com/jatah-io/jatah/internal/lib/cidr"
 	"github.com/jatah-io/jatah/internal/lib/keys"
 	"github.com/jatah-io/jatah/internal/lib/replicated"
+	"github.com/jatah-io/jatah/internal/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 

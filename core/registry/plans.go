@@ -7,7 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/core/inspector"
 	"github.com/jatah-io/jatah/core/internal/sources"
-	"github.com/jatah-io/jatah/core/nodeerr"
+	"github.com/jatah-io/jatah/internal/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 

@@ -8,10 +8,10 @@ import (
 	"github.com/jatah-io/jatah/core/audit"
 	"github.com/jatah-io/jatah/core/internal/published"
 	"github.com/jatah-io/jatah/core/internal/sources"
-	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/lib/replicated"
+	"github.com/jatah-io/jatah/internal/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 

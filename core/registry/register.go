@@ -10,13 +10,13 @@ import (
 
 	"github.com/jatah-io/jatah/core/internal/published"
 	"github.com/jatah-io/jatah/core/internal/sources"
-	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/lib/logging"
 	"github.com/jatah-io/jatah/internal/lib/replicated"
+	"github.com/jatah-io/jatah/internal/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 

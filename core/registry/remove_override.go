@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/core/audit"
 	"github.com/jatah-io/jatah/core/inspector"
 	"github.com/jatah-io/jatah/core/internal/published"
-	"github.com/jatah-io/jatah/core/nodeerr"
+	"github.com/jatah-io/jatah/internal/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 

@@ -9,10 +9,10 @@ import (
 	"os"
 	"time"
 
-	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/lib/replicated"
+	"github.com/jatah-io/jatah/internal/nodeerr"
 )
 
 // The register has the published limits and the overrides. It has a file of its own, which is written at each change.

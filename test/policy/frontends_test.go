@@ -15,7 +15,7 @@ import (
 func TestHTTPFrontEndsStopAtTheNode(t *testing.T) {
 	mine, _ := listPackages(t)
 	for _, p := range mine {
-		if name, _ := short(p.ImportPath); !matches("httpapi/... middleware/...", name) {
+		if name, _ := short(p.ImportPath); !matches("httpapi/... middleware/... internal/frontend/...", name) {
 			continue
 		}
 		for _, path := range p.Imports {

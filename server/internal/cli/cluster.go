@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/display"
+	"github.com/jatah-io/jatah/internal/frontend/bodies"
 )
 
 const clusterHelp = `Shows the members, their partitions and leases, and the leader.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/httpapi/bodies"
+	"github.com/jatah-io/jatah/internal/frontend/bodies"
 )
 
 func TestClusterCountsInstances(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/httpapi/bodies"
+	"github.com/jatah-io/jatah/internal/frontend/bodies"
 )
 
 const explainHelp = `Says why a key is denied: whether a request like the last denied one passes now,

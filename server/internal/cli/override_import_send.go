@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/httpapi/bodies"
+	"github.com/jatah-io/jatah/internal/frontend/bodies"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/httpapi/bodies"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/frontend/bodies"
 )
 
 const secretHelp = `Generates and rotates the secrets that encrypt the traffic between nodes.

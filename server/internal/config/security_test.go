@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/httpapi/auth"
+	"github.com/jatah-io/jatah/internal/frontend/auth"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/substr"
 	"github.com/jatah-io/jatah/test/kit/testca"

@@ -5,7 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 
-	"github.com/jatah-io/jatah/httpapi/auth"
+	"github.com/jatah-io/jatah/internal/frontend/auth"
 	"github.com/jatah-io/jatah/internal/lib/decode"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 )

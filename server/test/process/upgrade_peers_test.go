@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/httpapi/bodies"
+	"github.com/jatah-io/jatah/internal/frontend/bodies"
 	"github.com/jatah-io/jatah/internal/lib/proc"
 	"github.com/jatah-io/jatah/test/kit/proctest"
 )

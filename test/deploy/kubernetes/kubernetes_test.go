@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/httpapi/bodies"
+	"github.com/jatah-io/jatah/internal/frontend/bodies"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/httpapi/bodies"
+	"github.com/jatah-io/jatah/internal/frontend/bodies"
 	"github.com/jatah-io/jatah/internal/lib/proc"
 	"github.com/jatah-io/jatah/test/kit/netlab"
 	"github.com/jatah-io/jatah/test/kit/testclient"

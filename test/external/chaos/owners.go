@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/httpapi/bodies"
+	"github.com/jatah-io/jatah/internal/frontend/bodies"
 	"github.com/jatah-io/jatah/ring"
 	"github.com/jatah-io/jatah/test/kit/testclient"
 )

@@ -5,8 +5,8 @@ import (
 	"io"
 	"testing"
 
-	"github.com/jatah-io/jatah/core/nodeerr"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
+	"github.com/jatah-io/jatah/internal/nodeerr"
 )
 
 func TestAnExplainedErrorKeepsItsClassAndCause(t *testing.T) {
