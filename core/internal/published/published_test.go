@@ -13,9 +13,10 @@ import (
 
 	"github.com/vmihailenco/msgpack/v5"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/core/internal/published"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/scale"
 )
@@ -25,17 +26,17 @@ import (
 // filled sets v to a random value that is not zero. It fails for a new kind of field, so that somebody checks it.
 func filled(t *testing.T, rng *rand.Rand, v reflect.Value) {
 	switch p := v.Addr().Interface().(type) {
-	case *jatah.Rate:
-		*p = jatah.Per(1+rng.Int64N(1000), time.Duration(1+rng.Int64N(100))*time.Second)
+	case *model.Rate:
+		*p = bucket.Per(1+rng.Int64N(1000), time.Duration(1+rng.Int64N(100))*time.Second)
 		return
 	case *time.Time:
 		*p = time.Unix(1+rng.Int64N(1<<32), rng.Int64N(1e9))
 		return
-	case *jatah.Mode:
-		*p = []jatah.Mode{jatah.Strict, jatah.Split}[rng.IntN(2)]
+	case *model.Mode:
+		*p = []model.Mode{model.Strict, model.Split}[rng.IntN(2)]
 		return
-	case *jatah.Fallback:
-		*p = []jatah.Fallback{jatah.FallbackWait, jatah.FallbackDeny, jatah.FallbackAllow}[rng.IntN(3)]
+	case *model.Fallback:
+		*p = []model.Fallback{model.FallbackWait, model.FallbackDeny, model.FallbackAllow}[rng.IntN(3)]
 		return
 	}
 	switch v.Kind() {
@@ -80,7 +81,7 @@ func sameLimit(a, b []byte) bool {
 	return err1 == nil && err2 == nil && x.Equal(y)
 }
 
-func roundTrip(t *testing.T, seed uint64, l jatah.Limit) {
+func roundTrip(t *testing.T, seed uint64, l spec.Spec) {
 	t.Helper()
 	b, err := published.Encode(spec.Spec(l))
 	if err != nil {
@@ -100,17 +101,17 @@ func TestPublishedLimitsKeepAllFields(t *testing.T) {
 	seed := scale.FirstSeed()
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range scale.Times(20) {
-		var l jatah.Limit
+		var l spec.Spec
 		filled(t, rng, reflect.ValueOf(&l).Elem())
 		roundTrip(t, seed, l)
 		v := reflect.ValueOf(&l).Elem()
 		for i := range v.NumField() {
-			var one jatah.Limit
+			var one spec.Spec
 			filled(t, rng, reflect.ValueOf(&one).Elem().Field(i))
 			roundTrip(t, seed, one)
 		}
 	}
-	roundTrip(t, seed, jatah.Limit{})
+	roundTrip(t, seed, spec.Spec{})
 }
 
 // Nodes of different versions know the fields by these names. Renaming a field needs a new format. Add new fields to
@@ -126,11 +127,11 @@ func TestPublishedLimitsKeepTheirNames(t *testing.T) {
 		of   any
 		want string
 	}{
-		{jatah.Limit{}, "Name Rate Rates Burst Algorithm Mode Fallback DryRun Calendar Timezone " +
+		{spec.Spec{}, "Name Rate Rates Burst Algorithm Mode Fallback DryRun Calendar Timezone " +
 			"Queue MaxWait BurstRate BurstThreshold BurstTime Plans Overrides MaxLog Parent " +
 			"Guaranteed Costs Max TTL"},
-		{jatah.Quota{}, "Rate Rates Burst Max Guaranteed"},
-		{jatah.Override{}, "Key Prefix Plan Rate Rates Burst Max Guaranteed Block Until Note"},
+		{spec.Quota{}, "Rate Rates Burst Max Guaranteed"},
+		{spec.Override{}, "Key Prefix Plan Rate Rates Burst Max Guaranteed Block Until Note"},
 	} {
 		for _, want := range strings.Fields(c.want) {
 			if !slices.Contains(names(c.of), want) {
@@ -138,7 +139,7 @@ func TestPublishedLimitsKeepTheirNames(t *testing.T) {
 			}
 		}
 	}
-	b, err := published.Encode(spec.Spec{Name: "api", Rate: jatah.PerMinute(5), Mode: jatah.Strict})
+	b, err := published.Encode(spec.Spec{Name: "api", Rate: bucket.Per(5, time.Minute), Mode: model.Strict})
 	if want := "\xc1\x24\x01\x83\xa4Name\xa3api\xa4Rate\xc4\x055/min\xa4Mode\xc4\x06strict"; err != nil ||
 		string(b) != want {
 		t.Errorf("%v: %q, want %q", err, b, want)
@@ -173,7 +174,7 @@ func TestPublishedLimitsOfOtherVersions(t *testing.T) {
 }
 
 func FuzzDecodePublishedLimit(f *testing.F) {
-	b, _ := published.Encode(spec.Spec{Name: "api", Rates: []jatah.Rate{jatah.PerSecond(1)},
+	b, _ := published.Encode(spec.Spec{Name: "api", Rates: []model.Rate{bucket.Per(1, time.Second)},
 		Plans: map[string]spec.Quota{"p": {Burst: 1}}, Costs: map[string]int64{"/": 2},
 		Overrides: []spec.Override{{Key: "k"}}})
 	f.Add(b)

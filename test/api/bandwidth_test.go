@@ -1,4 +1,4 @@
-package bandwidth_test
+package api_test
 
 import (
 	"context"

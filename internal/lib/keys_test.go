@@ -1,4 +1,4 @@
-package keys_test
+package lib_test
 
 import (
 	"slices"

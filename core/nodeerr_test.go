@@ -1,4 +1,4 @@
-package nodeerr_test
+package core
 
 import (
 	"errors"

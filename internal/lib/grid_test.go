@@ -1,4 +1,4 @@
-package clock_test
+package lib_test
 
 import (
 	"testing"

@@ -1,4 +1,4 @@
-package lazymap_test
+package lib_test
 
 import (
 	"maps"

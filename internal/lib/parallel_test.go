@@ -1,4 +1,4 @@
-package parallel_test
+package lib_test
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package cidr_test
+package lib_test
 
 import (
 	"math/rand/v2"

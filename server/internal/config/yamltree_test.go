@@ -1,4 +1,4 @@
-package yamltree_test
+package config
 
 import (
 	"strings"

@@ -1,4 +1,4 @@
-package errtext_test
+package lib_test
 
 import (
 	"errors"

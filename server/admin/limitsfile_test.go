@@ -1,4 +1,4 @@
-package limitsfile_test
+package admin_test
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package budget_test
+package lib_test
 
 import (
 	"math"
