@@ -102,10 +102,7 @@ func (r *Meter) Narrowest() (narrowest *Meter, nextBurst int64) {
 	if len(r.rates) == 1 {
 		return r, math.MaxInt64
 	}
-	bursts := make([]int64, len(r.rates))
-	for i, a := range r.rates {
-		bursts[i] = capacity(a)
-	}
+	bursts := convert.All(r.rates, capacity)
 	i := slices.Index(bursts, slices.Min(bursts))
 	narrowest = &Meter{spec: r.spec, rates: r.rates[i : i+1], k: r.k, rank: r.rank}
 	narrowest.whole = narrowest

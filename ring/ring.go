@@ -43,16 +43,10 @@ type Config struct {
 	Seed uint64
 }
 
-func (c Config) withDefaults() Config {
-	c.Partitions = cmp.Or(c.Partitions, DefaultPartitions)
-	return c
-}
-
 // Validate returns the errors of [New] that do not depend on the members, so that a node detects an invalid setting at
 // startup rather than when the cluster grows.
 func (c Config) Validate() error {
-	c = c.withDefaults()
-	if c.Partitions < 1 || c.Partitions > maxPartitions {
+	if c.Partitions < 0 || c.Partitions > maxPartitions {
 		return fmt.Errorf("%w: %d, want 1 to %d", errPartitions, c.Partitions, maxPartitions)
 	}
 	return nil
@@ -80,10 +74,8 @@ func New(cfg Config, members []string) (*Ring, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	cfg = cfg.withDefaults()
-	sorted := slices.Clone(members)
-	slices.Sort(sorted)
-	sorted = slices.Compact(sorted)
+	cfg.Partitions = cmp.Or(cfg.Partitions, DefaultPartitions)
+	sorted := slices.Compact(slices.Sorted(slices.Values(members)))
 	if len(sorted) > 0 && sorted[0] == "" {
 		return nil, fmt.Errorf("%w: empty name, give each node a unique name", errMember)
 	}
