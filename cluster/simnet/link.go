@@ -102,27 +102,10 @@ type link struct {
 	stream  *rand.Rand // randomness for streams
 }
 
-// fate describes whether a packet is lost, duplicated or delayed.
-type fate struct {
-	lost, twice   bool
-	delay, delay2 time.Duration // of the packet and its second copy
-}
-
-// draw decides the fate of the next packet. It always consumes the same number of random values, so that changing the
-// conditions does not shift the fate of all later packets.
-func (l *link) draw(c Conditions) fate {
-	return fate{
-		lost:   l.packets.Float64() < c.Loss,
-		twice:  l.packets.Float64() < c.Duplicate,
-		delay:  c.delay(l.packets),
-		delay2: c.delay(l.packets),
-	}
-}
-
 func (c Conditions) delay(r *rand.Rand) time.Duration {
 	d := between(r, c.DelayMin, c.DelayMax)
 	late := r.Float64() < c.Straggle
-	extra := between(r, c.StraggleMin, c.StraggleMax) // always drawn: see draw
+	extra := between(r, c.StraggleMin, c.StraggleMax) // always drawn: see WriteTo
 	if late {
 		d += extra
 	}

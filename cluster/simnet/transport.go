@@ -103,7 +103,11 @@ func (t *Transport) WriteTo(b []byte, addr string) (time.Time, error) {
 		n.arrive(l, buf) // Loopback has no loss or delay.
 		return now, nil
 	}
-	f := l.draw(n.conditions(l))
+	// Every packet draws the same number of random values, so that changing the conditions does not shift the fate of
+	// all later packets.
+	c := n.conditions(l)
+	lost, twice := l.packets.Float64() < c.Loss, l.packets.Float64() < c.Duplicate
+	delay, delayOfCopy := c.delay(l.packets), c.delay(l.packets)
 	switch {
 	case t.paused:
 		l.stats.Muted++
@@ -111,14 +115,14 @@ func (t *Transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	case !n.linkOpen(l):
 		l.stats.Cut++
 		return now, nil
-	case f.lost:
+	case lost:
 		l.stats.Lost++
 	default:
-		n.send(l, buf, f.delay)
+		n.send(l, buf, delay)
 	}
-	if f.twice {
+	if twice {
 		l.stats.Duplicated++
-		n.send(l, append([]byte(nil), b...), f.delay2)
+		n.send(l, append([]byte(nil), b...), delayOfCopy)
 	}
 	return now, nil
 }

@@ -53,13 +53,10 @@ type sockets struct {
 
 // listen opens the sockets. With port 0, the kernel picks a TCP port that may be in use for UDP, so listen retries.
 func listen(bind netip.AddrPort, pool *connections.Pool, logger *log.Logger, in *receiveQueue) (*sockets, error) {
-	tries := 1
-	if bind.Port() == 0 {
-		tries = 10
-	}
-	for {
+	const maxTries = 10
+	for tries := 1; ; tries++ {
 		t, err := open(bind, pool, logger, in)
-		if tries--; err == nil || tries == 0 {
+		if err == nil || bind.Port() != 0 || tries == maxTries {
 			return t, err
 		}
 	}
@@ -96,8 +93,6 @@ func growReceiveBuffer(udp *net.UDPConn) {
 		}
 	}
 }
-
-func (t *sockets) port() uint16 { return t.tcp.Addr().(*net.TCPAddr).AddrPort().Port() }
 
 // readBuffers are pooled, because under load a new reader takes over every few milliseconds.
 var readBuffers = sync.Pool{New: func() any { return new([maxDatagram]byte) }}
@@ -156,7 +151,7 @@ func (t *sockets) acceptStreams() {
 	}
 }
 
-// FinalAdvertiseAddr is never called, because the wrapping transport knows the address.
+// FinalAdvertiseAddr returns the bound address, and never fails.
 func (t *sockets) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	a := t.tcp.Addr().(*net.TCPAddr)
 	return a.IP, a.Port, nil
@@ -173,10 +168,7 @@ func (t *sockets) WriteTo(b []byte, addr string) (time.Time, error) {
 
 // write sends a datagram and does not retain b.
 func (t *sockets) write(b []byte, to netip.AddrPort) error {
-	if to.Addr().Is4In6() {
-		to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port())
-	}
-	_, err := t.udp.WriteToUDPAddrPort(b, to)
+	_, err := t.udp.WriteToUDPAddrPort(b, netip.AddrPortFrom(to.Addr().Unmap(), to.Port()))
 	return err
 }
 
