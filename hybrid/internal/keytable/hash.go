@@ -14,4 +14,5 @@ func HashOf(s string) Hash { return Hash(maphash.String(seed, s)) }
 // In returns the hash of the record that the key with the hash h has in a table.
 func (h Hash) In(table Hash) uint64 { return uint64(h + 3*table) }
 
-func hashOf(table, key string) uint64 { return HashOf(key).In(HashOf(table)) }
+// RecordHash returns the hash of a key's record in a table.
+func RecordHash(table, key string) uint64 { return HashOf(key).In(HashOf(table)) }

@@ -33,13 +33,13 @@ type fetches struct {
 	lostAt  clock.Instant   // when the partition lost records, according to the source; 0 if none are missing
 }
 
-func hashOf(table, key string) uint64 { return keytable.HashOf(key).In(keytable.HashOf(table)) }
-
 // inUse reports whether the owner decides for some keys of the closed partition, or is about to.
 func (f *fetches) inUse() bool { return len(f.arrived) > 0 }
 
 // has reports whether the fetch of a key has succeeded, even if the source had no record.
-func (f *fetches) has(table, key string) bool { return f.inUse() && f.arrived[hashOf(table, key)] }
+func (f *fetches) has(table, key string) bool {
+	return f.inUse() && f.arrived[keytable.RecordHash(table, key)]
+}
 
 // DecidesEarly reports whether this node may decide for a key although its partition is closed. The caller has locked
 // the partition, and must call NoteEarlyChange if the record changes. confirmed means that the change must survive a
@@ -71,7 +71,7 @@ func (s *Store) Fetch(now clock.Instant, partition int, table, key string) {
 	w.String(table)
 	w.String(key)
 	w.End(group)
-	hash := hashOf(table, key)
+	hash := keytable.RecordHash(table, key)
 	s.cfg.Send(source, w.Bytes(), false, func(reply []byte) { s.finishFetch(p, writer, hash, reply) })
 }
 
@@ -81,7 +81,7 @@ func (s *Store) beginFetch(p *Partition, table, key string) bool {
 	if f.source == "" || len(f.arrived) >= maxFetched || s.fetching.Load() >= fetchWindow {
 		return false
 	}
-	hash := hashOf(table, key)
+	hash := keytable.RecordHash(table, key)
 	if _, requested := f.arrived[hash]; requested {
 		return false
 	}

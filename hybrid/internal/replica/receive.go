@@ -216,6 +216,16 @@ func (s *Store) rejects(p *Partition) bool {
 	return true
 }
 
+// overCapacity reports whether an owner that uses this much memory should reject a whole partition. Only a limit that
+// the operator has set makes it do so, because the keys of that partition have no usage meanwhile.
+func (s *Store) overCapacity(bytes int64) bool {
+	return beyondMargin(bytes, s.cfg.Budget.ChosenBytes())
+}
+
+// beyondMargin reports whether bytes exceed 125% of a memory limit. New keys stop at the limit, and the margin above it
+// is for backups and for partitions that move.
+func beyondMargin(bytes, limit int64) bool { return bytes-limit/4 > limit }
+
 // inView runs f with the partition locked if the partition is in the given view, and reports whether it was.
 func (p *Partition) inView(view ViewID, f func()) bool {
 	p.mu.Lock()
