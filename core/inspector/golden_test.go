@@ -127,8 +127,6 @@ func TestGoldenOfStats(t *testing.T) {
 	golden.Both(t, "stats-answer-suspensions", wire.Marshal(&want), want, read)
 	want.Stats.Limits[0].DeniedByOthers = 5
 	golden.Both(t, "stats-answer-others", wire.Marshal(&want), want, read)
-	want.Unsaved = true
-	golden.Both(t, "stats-answer-unsaved", wire.Marshal(&want), want, read)
 }
 
 func TestGoldenOfTop(t *testing.T) {

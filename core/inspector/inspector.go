@@ -58,6 +58,7 @@ func New(p *parts.Parts) *Inspector {
 	p.Topics.Handle(infoTopic, in.handleInfo)
 	p.Topics.Handle(scanTopic, in.handleScan)
 	p.Topics.Handle(statsTopic, in.handleStats)
+	p.Topics.Handle(unsavedTopic, in.handleUnsaved)
 	p.Topics.Handle(topTopic, fanout.Typed(in.handleTop))
 	p.Topics.Handle(changesTopic, in.handleChanges)
 	p.Topics.Handle(denialsTopic, fanout.Typed(in.handleDenials))

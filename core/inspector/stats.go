@@ -68,6 +68,8 @@ func (in *Inspector) addClusterStats(s *FullStats) {
 
 const (
 	statsTopic = "jatah.stats"
+	// unsavedTopic is answered with "true" by a node without a state directory.
+	unsavedTopic = "jatah.unsaved"
 	// statsBytes is the part of a response that the limits may fill.
 	statsBytes = fanout.MaxResponse * 3 / 4
 	// limitBytes bounds the encoded size of a LimitStats without its name: each number takes at most 9 bytes.
@@ -90,7 +92,6 @@ type NodeStats struct {
 	Omitted int          // the number of little-used limits that did not fit into the response
 	Stats   FullStats    // in ClusterStats, without Memory, Ticks, Histogram.Fine and the maps
 	Loss    inspect.Loss // as in inspect.Info
-	Unsaved bool         // it has no state directory; an older node does not say
 }
 
 // ClusterStats collects the statistics of all members. It waits until all have responded or ctx ends, and for at most
@@ -117,23 +118,25 @@ func (in *Inspector) ClusterStats(ctx context.Context) (ClusterStats, error) {
 func (in *Inspector) NodeStats() NodeStats {
 	h := in.parts.Engine.Info()
 	return NodeStats{Node: in.parts.Name, Ready: in.parts.Ready() == nil, K: h.MemberCount, Stats: in.FullStats(),
-		Loss: in.parts.Engine.Loss(), Unsaved: in.parts.State == nil}
+		Loss: in.parts.Engine.Loss()}
 }
 
-// SavesNothing reports whether each peer or server says within 0.5 s that it has no state directory. Then even a
-// permanent override ends when all of them stop.
+// SavesNothing reports whether each running peer or server says within 0.5 s that it has no state directory. Then even
+// a permanent override ends when all of them stop.
 func (in *Inspector) SavesNothing(ctx context.Context) bool {
 	if in.parts.State != nil {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()
-	replies := in.parts.Topics.CallStateful(ctx, statsTopic, nil)
-	replies = slices.DeleteFunc(replies, func(r fanout.Reply) bool { return r.IsInstance })
-	return len(replies) > 0 && !slices.ContainsFunc(replies, func(r fanout.Reply) bool {
-		s, err := readStats(r.Node, r.Body)
-		return r.Err != nil || err != nil || !s.Unsaved
-	})
+	replies := in.parts.Topics.CallStateful(ctx, unsavedTopic, nil)
+	// A member that has failed is not asked, so its reply has no time.
+	replies = slices.DeleteFunc(replies, func(r fanout.Reply) bool { return r.IsInstance || r.At.IsZero() })
+	return len(replies) > 0 && !slices.ContainsFunc(replies, func(r fanout.Reply) bool { return string(r.Body) != "true" })
+}
+
+func (in *Inspector) handleUnsaved(context.Context, string, []byte) ([]byte, error) {
+	return fmt.Append(nil, in.parts.State == nil), nil
 }
 
 // handleStats sends this node's statistics. It ignores the request, which later versions may use.

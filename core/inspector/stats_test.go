@@ -58,12 +58,8 @@ func TestANodeThatDoesNotSayMaySaveItsState(t *testing.T) {
 	p := standalone(t)
 	col := New(p)
 	expect.Equal(t, "a node without a directory", col.SavesNothing(t.Context()), true)
-	p.Topics.Handle(statsTopic, func(context.Context, string, []byte) ([]byte, error) {
-		return wire.Marshal(new(someStats())), nil
-	})
+	p.Topics.Handle(unsavedTopic, nil)
 	expect.Equal(t, "an older node", col.SavesNothing(t.Context()), false)
-	p.Topics.Handle(statsTopic, nil)
-	expect.Equal(t, "no answer", col.SavesNothing(t.Context()), false)
 }
 
 func TestStatsThatCannotBe(t *testing.T) {
