@@ -147,8 +147,12 @@ func (b *Baseline) SideEffects(o spec.Override) string {
 		quota = limit.Plans[o.Plan]
 	}
 	var t text
-	if after, err := limit.Under(quota); err == nil && allowsLess(&after, b.key.applied) {
+	switch after, err := limit.Under(quota); {
+	case err != nil: // SetOverride rejects it
+	case allowsLess(&after, b.key.applied):
 		t.addf("This lowers the key's quota, from %s to %s.", b.key.Quota, spec.DescribeQuota(&after))
+	case b.key.lastDenials().Count == 0: // a denial would have shown the plan
+		b.warnHigherPlans(&t, &after)
 	}
 	if b.key.Blocked && b.key.Block.Prefix != "" {
 		t.addf("This exempts the key from the block%s.", scopeText(b.key.block))
@@ -313,21 +317,13 @@ func (b *Baseline) warnQuotaChange(t *text, o *spec.Override, after *probe) {
 		t.addf("This exempts the key from the block%s.", scopeText(before.block))
 	}
 	movesEnd := before.Source == inspect.FromOverride && !before.quotaOverride.Until.Equal(o.Until)
-	planIsUnknown := before.Source == inspect.FromLimit && (!before.InUse || before.Unresponsive)
 	switch {
 	case allowsLess(after.applied, before.applied):
 		t.addf("This lowers the key's quota, from %s to %s.", before.Quota, after.Quota)
 	case before.Quota == after.Quota && before.Blocked == after.Blocked && !movesEnd:
 		t.addf("The key had this quota already.")
-	case planIsUnknown && o.Plan == "":
-		higher := slices.DeleteFunc(slices.Sorted(maps.Keys(limit.Plans)), func(name string) bool {
-			plan, err := limit.Under(limit.Plans[name])
-			return err != nil || !allowsLess(after.applied, &plan)
-		})
-		if len(higher) > 0 {
-			t.addf("The key's plan is not known now. This lowers its quota if its requests name one of: %s.",
-				strings.Join(higher, ", "))
-		}
+	case o.Plan == "":
+		b.warnHigherPlans(t, after.applied)
 	}
 	if end, err := b.WindowEnd(); err == nil && end.Equal(o.Until) {
 		return // the usage ends with the override, and leaves no debt
@@ -339,6 +335,20 @@ func (b *Baseline) warnQuotaChange(t *text, o *spec.Override, after *probe) {
 	if debt, lasts := debtAfter(after.applied, later); !o.Until.IsZero() && lasts > longDebt {
 		t.addf("The key keeps its usage when the override ends. Under %s, it can then be in debt by %d, and be "+
 			"denied for up to %s. To avoid that, reset the key then.", spec.DescribeQuota(later), debt, durationText(lasts))
+	}
+}
+
+// warnHigherPlans names the plans that allow more than a new quota, unless the key's plan is known.
+func (b *Baseline) warnHigherPlans(t *text, after *spec.Spec) {
+	k, limit := b.key, b.limit.Current()
+	planIsUnknown := k.Source == inspect.FromLimit && (!k.InUse || k.Unresponsive)
+	higher := slices.DeleteFunc(slices.Sorted(maps.Keys(limit.Plans)), func(name string) bool {
+		plan, err := limit.Under(limit.Plans[name])
+		return err != nil || !allowsLess(after, &plan)
+	})
+	if planIsUnknown && len(higher) > 0 {
+		t.addf("The key's plan is not known now. This lowers its quota if its requests name one of: %s.",
+			strings.Join(higher, ", "))
 	}
 }
 
