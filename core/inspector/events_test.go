@@ -253,3 +253,14 @@ func TestAFailureIsLoggedEvenWithoutATakeover(t *testing.T) {
 		expect.Equal(t, name, x.lines.Count(slog.LevelWarn, "member=n2", "held_counts=true", "new_owners=not known yet"), 1)
 	}
 }
+
+func TestOnlyASilentOwnerIsLogged(t *testing.T) {
+	for silent, lines := range map[string]int{"owner": 1, "standby": 0, "joining": 0} {
+		x := newWatched(t)
+		x.health = hybrid.Health{Members: []string{"n1", "owner", "standby"}, Owners: []string{"n1", "owner"},
+			Unresponsive: []string{silent}}
+		x.view("n1", "owner", "standby", "joining")
+		x.after(pollInterval)
+		expect.Equal(t, "warnings about the "+silent, x.lines.Count(slog.LevelWarn, "member="+silent), lines)
+	}
+}
