@@ -39,7 +39,7 @@ func (w *watcher) logMembers(h hybrid.Health, now time.Time) {
 		case l.change == failed:
 			newOwners := display.List(h.Owners)
 			if slices.Contains(h.Owners, l.member) {
-				if age < takeoverTimeout && !chans.Closed(w.done) {
+				if isBack := w.alive[l.member] != 0; age < takeoverTimeout && !isBack && !chans.Closed(w.done) {
 					return false
 				}
 				newOwners = "not known yet"

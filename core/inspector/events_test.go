@@ -264,3 +264,15 @@ func TestOnlyASilentOwnerIsLogged(t *testing.T) {
 		expect.Equal(t, "warnings about the "+silent, x.lines.Count(slog.LevelWarn, "member="+silent), lines)
 	}
 }
+
+func TestAFailureIsLoggedBeforeTheReturn(t *testing.T) {
+	x := newWatched(t)
+	x.health = hybrid.Health{Leader: "n1", Leased: true, Members: []string{"n1", "n2"}, Owners: []string{"n1", "n2"}}
+	x.view("n1", "n2")
+	x.view("n1", "-n2")
+	x.view("n1", "n2'")
+	x.after(takeoverTimeout)
+	if log := x.lines.String(); !substr.InOrder(log, "member failed ... member is back") {
+		t.Errorf("the log is:\n%s", log)
+	}
+}

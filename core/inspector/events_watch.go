@@ -105,9 +105,6 @@ func (w *watcher) view(v *cluster.View, now time.Time) {
 		lost[l.Name] = l.Left
 	}
 	w.compare(alive, lost, now)
-	if len(w.pending) > 0 { // most views only change the instances
-		w.logMembers(w.health(), now)
-	}
 	maps.DeleteFunc(w.heldCounts, func(name string, _ bool) bool {
 		_, isLost := lost[name]
 		return alive[name] == 0 && !isLost
@@ -115,6 +112,9 @@ func (w *watcher) view(v *cluster.View, now time.Time) {
 	w.seq = v.Seq
 	w.alive = alive
 	w.lost = lost
+	if len(w.pending) > 0 { // most views only change the instances
+		w.logMembers(w.health(), now)
+	}
 	w.notePartition(now)
 }
 
