@@ -146,11 +146,11 @@ func TestHostileKeysAreEscapedAndStayApart(t *testing.T) {
 	log := logOf(4, func(i int) logLine {
 		return logLine{address: "192.0.2.1", account: fmt.Sprint("\x1b[2J\xff\u202e", strings.Repeat("x", 500), i%2)}
 	})
-	r := adviceFor(t, append(log, "\x1b[2J\n"...), Options{Key: ByAccount, Limits: rulesOf(t, "1/min")})
+	r := adviceFor(t, append(log, "oops\x1b[2J\n"...), Options{Key: ByAccount, Limits: rulesOf(t, "1/min")})
 	text := textOf(t, r)
 	escaped := utf8.ValidString(text) && !strings.ContainsAny(text, "\x1b\u202e")
 	expect.Equal(t, "users", r.Users, 2)
-	if !escaped || !strings.Contains(text, `access.log:5: \x1b[2J`) {
+	if !escaped || !strings.Contains(text, `access.log:5: oops\x1b[2J`) {
 		t.Errorf("got %q, want escaped text that quotes line 5", text)
 	}
 }
