@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
@@ -36,6 +37,7 @@ func afterIsolating(t *testing.T, nodes ...int) map[int]int {
 }
 
 func TestAClientLeavesAServerThatIsCutOff(t *testing.T) {
+	scale.SkipIfQuick(t)
 	synctest.Test(t, func(t *testing.T) {
 		expect.Equal(t, "statuses", afterIsolating(t, 1), map[int]int{http.StatusOK: 300})
 	})
@@ -43,6 +45,7 @@ func TestAClientLeavesAServerThatIsCutOff(t *testing.T) {
 
 // The client gets one request from the first server and the share of the second. The visitor has not sent too much.
 func TestAClientStaysIfNoServerHasALease(t *testing.T) {
+	scale.SkipIfQuick(t)
 	synctest.Test(t, func(t *testing.T) {
 		got := afterIsolating(t, 1, 2)
 		expect.InRange(t, "admitted", got[http.StatusOK], 134, 135)

@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testhttp"
 	"github.com/jatah-io/jatah/test/kit/wallclock"
 )
@@ -286,6 +287,7 @@ func TestDenialsTogetherAreOne(t *testing.T) {
 }
 
 func TestTheMemoryForPausesIsBounded(t *testing.T) {
+	scale.SkipIfQuick(t)
 	synctest.Test(t, func(t *testing.T) {
 		const bound = 4096
 		c := paced(t, direct(says(429, "", "Retry-After", "36000")), client.TransportConfig{Retry: once})

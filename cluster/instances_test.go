@@ -91,6 +91,7 @@ func (n *node) splicedStreams() (count int) {
 }
 
 func TestAnInstanceReachesAllServersThroughOne(t *testing.T) {
+	scale.SkipIfQuick(t)
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
 		s4, s5 := w.start(4, w.dialing(4, 1)), w.start(5, w.dialing(5, 1, 2, 3))
@@ -173,6 +174,7 @@ func TestReconnectReplacesOnlyAStalledStream(t *testing.T) {
 }
 
 func TestRequestsRunOnceAcrossStreams(t *testing.T) {
+	scale.SkipIfQuick(t)
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, _, _ := w.three()
 		s4 := w.start(4, w.dialing(4, 1, 2, 3))
@@ -199,6 +201,7 @@ func TestRequestsRunOnceAcrossStreams(t *testing.T) {
 }
 
 func TestAnInstanceIsNeverLostOrDead(t *testing.T) {
+	scale.SkipIfQuick(t)
 	inBubble(t, func(t *testing.T, w *world) {
 		var log testlog.Log
 		cfg := w.joining("n1")
@@ -336,6 +339,7 @@ func TestAnInstanceLooksBeyondAServerThatIsCutOff(t *testing.T) {
 }
 
 func TestWritesOfAnInstanceReachAll(t *testing.T) {
+	scale.SkipIfQuick(t)
 	inBubble(t, func(t *testing.T, w *world) {
 		_, rs := w.registered(3)
 		put(t, rs[0], "early", "1")

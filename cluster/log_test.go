@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 func TestMemberlistLinesGoToSlog(t *testing.T) {
@@ -30,6 +32,7 @@ func TestMemberlistLinesGoToSlog(t *testing.T) {
 
 // Most of these lines need a rare interleaving, so the test looks for them in the source of the memberlist in use.
 func TestMemberlistStillWritesTheExpectedLines(t *testing.T) {
+	scale.SkipIfQuick(t)
 	dir, err := exec.CommandContext(t.Context(), "go", "list", "-f", "{{.Dir}}", "github.com/hashicorp/memberlist").
 		Output()
 	if err != nil {

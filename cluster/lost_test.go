@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/wire"
+	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 // backdate makes the losses that the nodes remember older, because a week is long even in virtual time.
@@ -21,6 +22,7 @@ func backdate(by time.Duration, nodes ...*node) {
 }
 
 func TestWhenAFailedMemberIsForgotten(t *testing.T) {
+	scale.SkipIfQuick(t)
 	// kill asks for the proof at one node, as the engine does when a member stops responding.
 	kill := func(w *world, witness, n *node) {
 		w.crash(n)

@@ -37,6 +37,7 @@ func TestNodesFindEachOther(t *testing.T) {
 }
 
 func TestCrashIsSeenAndForgotten(t *testing.T) {
+	scale.SkipIfQuick(t)
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
 		w.crash(n2)
@@ -67,6 +68,7 @@ func (w *world) set(c simnet.Conditions) {
 }
 
 func TestNetworkPartitionHeals(t *testing.T) {
+	scale.SkipIfQuick(t)
 	scale.SkipUnderRace(t)
 	for _, split := range []time.Duration{20 * time.Second, scale.Pick(2*time.Minute, 2*time.Hour)} {
 		t.Run(split.String(), func(t *testing.T) {
@@ -86,6 +88,7 @@ func TestNetworkPartitionHeals(t *testing.T) {
 
 // Even if the seeds are permanently gone, nodes retry the last known addresses.
 func TestNetworkPartitionHealsWithoutSeeds(t *testing.T) {
+	scale.SkipIfQuick(t)
 	inBubble(t, func(t *testing.T, w *world) {
 		w.three()
 		n4, n5 := w.start(4, w.config("n4")), w.start(5, w.config("n5"))
@@ -116,6 +119,7 @@ func TestNodeStartsAloneAndFindsTheSeedLater(t *testing.T) {
 
 // Many nodes join and then leave. All views must agree after the changes.
 func TestManyJoinAndLeave(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, w *world) {
 		var nodes []*node
@@ -146,6 +150,7 @@ func TestManyJoinAndLeave(t *testing.T) {
 }
 
 func TestLeaveAndCloseAreIdempotent(t *testing.T) {
+	scale.SkipIfQuick(t)
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, _ := w.three()
 		leave := func() error { return n1.Leave(t.Context()) }

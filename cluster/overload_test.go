@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testlog"
 )
 
@@ -53,6 +54,7 @@ func (w *world) startAtOnce(size int, log *testlog.Log, transport func(i int) me
 }
 
 func TestOverloadedNodesThatStartTogetherKeepUDP(t *testing.T) {
+	scale.SkipIfQuick(t)
 	inBubble(t, func(t *testing.T, w *world) {
 		w.set(simnet.Conditions{DelayMin: 150 * time.Millisecond, DelayMax: 150 * time.Millisecond})
 		var log testlog.Log
@@ -67,6 +69,7 @@ func TestOverloadedNodesThatStartTogetherKeepUDP(t *testing.T) {
 
 // Streams may be as slow as in an overloaded cluster, but nothing shows that UDP works, so no test waits for it.
 func TestNodesWithoutUDPGetTheirTunnelsAtOnce(t *testing.T) {
+	scale.SkipIfQuick(t)
 	for delay, limit := range map[time.Duration]time.Duration{
 		300 * time.Microsecond: 450 * time.Millisecond,
 		100 * time.Millisecond: 3 * time.Second,

@@ -146,6 +146,7 @@ func TestAnnounceHonorsItsContext(t *testing.T) {
 // A member applies a write, but its responses are lost for longer than it caches them. Once the link recovers, it
 // acknowledges new writes again.
 func TestAnnounceAfterResponsesWereLost(t *testing.T) {
+	scale.SkipIfQuick(t)
 	inBubble(t, func(t *testing.T, w *world) {
 		w.noRelays = true
 		nodes, rs := w.registered(3)

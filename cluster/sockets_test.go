@@ -13,6 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/internal/stream"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 // A few tests on real sockets, on loopback. They wait for conditions, never for a time.
@@ -45,6 +46,7 @@ func echo() Events {
 }
 
 func TestTwoNodesOnLoopback(t *testing.T) {
+	scale.SkipIfQuick(t)
 	for _, bind := range []string{"127.0.0.1:0", "[::1]:0"} {
 		t.Run(bind, func(t *testing.T) {
 			if l, err := net.Listen("tcp", bind); err != nil {

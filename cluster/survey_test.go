@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testlog"
 )
 
 func TestAnInstanceWarnsOfServersThatHaveNotJoined(t *testing.T) {
+	scale.SkipIfQuick(t)
 	inBubble(t, func(t *testing.T, w *world) {
 		w.start(1, w.joining("n1"))
 		n2 := w.start(2, w.joining("n2"))

@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/core"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 func TestABatchNamesTheLocalRule(t *testing.T) {
@@ -41,6 +42,7 @@ func TestABatchNamesTheLocalRule(t *testing.T) {
 }
 
 func TestADenialNamesTheEmptyBucket(t *testing.T) {
+	scale.SkipIfQuick(t)
 	const first, second, third = `}]}`, `}],"empty":1}`, `}],"empty":2}`
 	three := []jatah.Rate{jatah.PerDay(100), jatah.PerSecond(10), jatah.PerHour(50)}
 	for _, c := range []struct {

@@ -14,7 +14,7 @@ import (
 // the other faults show that the longer waits keep the promise of latency.
 func TestThrottlingSimulation(t *testing.T) {
 	scale.SkipIfShort(t)
-	scale.Seeds(t, 3, func(t *testing.T, seed uint64) {
+	scale.Seeds(t, scale.Quick(1, 3), func(t *testing.T, seed uint64) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
 			expect.Equal(t, "takes that wait longer than promised", simulate(t, seed, "CPU limits").measures.overdue, 0)

@@ -158,6 +158,7 @@ func TestAGrantIsRecalledFromAThrottledHolder(t *testing.T) {
 
 // Each step of a recall may take a period.
 func TestThrottlingAtAllNodesCostsNoToken(t *testing.T) {
+	scale.SkipIfQuick(t)
 	const freeze = 85 * ms
 	for phases := range time.Duration(25) {
 		home, a, b := withCPULimits(t, perMinute(100), theOwner, theBackup, theThird)

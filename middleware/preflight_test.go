@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah"
 	m "github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 func forgedPreflight(target string, headers ...string) *http.Request {
@@ -42,6 +43,7 @@ func slowly(next http.Handler) http.Handler {
 }
 
 func TestOnlyAnAnsweredPreflightIsRefunded(t *testing.T) {
+	scale.SkipIfQuick(t)
 	const allow = "Access-Control-Allow-"
 	for name, c := range map[string]struct {
 		status       int
@@ -124,6 +126,7 @@ func TestForgedPreflightsGetNoMoreThanTheLimit(t *testing.T) {
 }
 
 func TestRealPreflightsLockOutNoOffice(t *testing.T) {
+	scale.SkipIfQuick(t)
 	for name, limit := range map[string]jatah.Limit{
 		"a small quota":    {Rate: jatah.PerDay(10)},
 		"one token":        {Rate: jatah.PerDay(1)},

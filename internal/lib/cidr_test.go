@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/lib/cidr"
+	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 // plainParse is Parse by way of netip.
@@ -27,7 +28,7 @@ func TestParseAgreesWithNetip(t *testing.T) {
 		"2001:db8:b012:3456::/64", "1::/64"}
 	pieces := append(strings.Fields(": :: . / 0 1 6 00 f G % + - 1: 256 1.2.3.4"), "", "", "")
 	rng := rand.New(rand.NewPCG(1, 2))
-	for range 300_000 {
+	for range scale.Quick(30_000, 300_000) {
 		key := valid[rng.IntN(len(valid))]
 		for range rng.IntN(4) {
 			at := rng.IntN(len(key) + 1)

@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/contrib/bandwidth"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
@@ -60,6 +61,7 @@ func TestAFailedWaitEndsTheStream(t *testing.T) {
 
 // A chunk that exceeds the guarantee would always have to borrow, and lose to the small chunks of a greedy tenant.
 func TestAStreamGetsItsGuaranteedRate(t *testing.T) {
+	scale.SkipIfQuick(t)
 	synctest.Test(t, func(t *testing.T) {
 		node := testnode.Start(t, testnode.Config{Limits: []jatah.Limit{
 			{Name: "total", Rate: jatah.PerSecond(1e6)},

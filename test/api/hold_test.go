@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
+	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
@@ -160,6 +161,7 @@ func TestPastMidnightSettleRefundsTheBucketButNotTheNewDay(t *testing.T) {
 
 // A call starts every 2 s, is estimated at 8,000 and uses 1,000, which is 30% of the limit.
 func TestLongCallsGetTheirRefund(t *testing.T) {
+	scale.SkipIfQuick(t)
 	for _, stream := range []time.Duration{10 * time.Second, 65 * time.Second} {
 		limittest.RunAlone(t, testnode.Config{}, func(n *jatah.Node) {
 			l := n.MustDefine(jatah.Limit{Name: "tokens", Rate: jatah.PerMinute(100_000)})

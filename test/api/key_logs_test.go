@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
+	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testlog"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
@@ -94,6 +95,7 @@ func TestUsageIsLoggedWithItsCorrections(t *testing.T) {
 }
 
 func TestTheUsageLogHasOnlyWhatARefundHasReturnedToAWindow(t *testing.T) {
+	scale.SkipIfQuick(t)
 	for _, rates := range [][]jatah.Rate{{jatah.PerDay(1000)}, {jatah.PerMinute(600), jatah.PerDay(1000)}} {
 		synctest.Test(t, func(t *testing.T) {
 			var log testlog.Log
@@ -174,6 +176,7 @@ func TestALevelThatHidesTheUsageLogIsReportedOnce(t *testing.T) {
 
 // A key of 1024 bytes counts as nine.
 func TestAFloodOfKeysIsSummedInOneRecord(t *testing.T) {
+	scale.SkipIfQuick(t)
 	synctest.Test(t, func(t *testing.T) {
 		var log testlog.Log
 		n := testnode.Start(t, testnode.Config{Logger: log.Logger(), LogDenials: true})

@@ -11,10 +11,12 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
+	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 func TestNamesComeAndGo(t *testing.T) {
+	scale.SkipIfQuick(t)
 	n := testnode.Start(t, testnode.Config{})
 	for i := range 1100 {
 		name := fmt.Sprintf("%086d@kubernetescrd", i)

@@ -166,6 +166,7 @@ func TestAStalledTakeGivesItsKeyAHigherID(t *testing.T) {
 
 // A revocation takes long to close many accounts. Meanwhile, another goroutine tries to open one more.
 func TestNoAccountOpensOnceARevocationHasClosedOne(t *testing.T) {
+	scale.SkipIfQuick(t)
 	const accounts, fresh = 20_000, 1 << 40
 	for name, revoke := range map[string]func(s session, first *Account){
 		"low balances": func(s session, first *Account) {
@@ -230,6 +231,7 @@ func (s session) restore(drop uint64) {
 }
 
 func TestHowFarTheTableGrows(t *testing.T) {
+	scale.SkipIfQuick(t)
 	scale.SkipUnderRace(t)
 	for name, c := range map[string]struct {
 		maxMemory         int64
@@ -260,6 +262,7 @@ func TestHowFarTheTableGrows(t *testing.T) {
 
 // Takes open the account of a key just as a recall arrives for it. The answer must have all their tokens.
 func TestARecallCountsTheTakesThatRaceWithIt(t *testing.T) {
+	scale.SkipIfQuick(t)
 	s := inSession(t, 0)
 	table, l, take := s.Table, s.link, s.take
 	var key, admitted atomic.Int64

@@ -30,6 +30,7 @@ func fill(t *Table, n int) *Table {
 }
 
 func TestRecordsAreSmallAndCounted(t *testing.T) {
+	scale.SkipIfQuick(t)
 	b, before := budget.New(0, 0), liveheap.Bytes()
 	var tables []*Table
 	for n := 4000; n < 40_000; n += n / 3 {
@@ -153,6 +154,7 @@ func TestALimitForEachKeyIsCounted(t *testing.T) {
 }
 
 func TestRemovedLimitsUseLittleMemory(t *testing.T) {
+	scale.SkipIfQuick(t)
 	table := fill(New(nil, budget.Records), 20_000)
 	before, r := table.Bytes(), user(0)
 	for i := range 5000 {

@@ -36,6 +36,7 @@ func countOf(h *History, key string) (n int64) {
 }
 
 func TestAFloodDisplacesOnlyItself(t *testing.T) {
+	scale.SkipIfQuick(t)
 	b := budget.New(0, 64<<20)
 	h := newHistory(b)
 	deny(h, "api", "two hours ago", 0)
@@ -116,6 +117,7 @@ func TestAKeyStaysForADayAfterItsLastDenial(t *testing.T) {
 }
 
 func TestTheBudgetCoversTheHeap(t *testing.T) {
+	scale.SkipIfQuick(t)
 	scale.SkipIfShort(t)
 	b := budget.New(0, 256<<20)
 	before := liveheap.Bytes()

@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/frontend/bodies"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 // usageIn describes the rows of a file after what the reader has logged, or returns its error.
@@ -78,6 +79,7 @@ func TestImportTellsATotalBelowAnExportFromAKey(t *testing.T) {
 }
 
 func TestImportRejectsInvalidFiles(t *testing.T) {
+	scale.SkipIfQuick(t)
 	for text, want := range map[string]string{
 		"":                                            "empty",
 		"a,1":                                         "must name the columns",

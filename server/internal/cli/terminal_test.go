@@ -7,10 +7,12 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 // Callers choose keys, so a key must neither control an operator's terminal nor forge a line.
 func TestNoCommandPrintsTheEscapeCodesOfAKey(t *testing.T) {
+	scale.SkipIfQuick(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startQuotaCluster(t, 1, jatah.Auto)
 		for _, key := range []string{"\x1b]0;x\x07\x1b[2J", "\u009b2J", "a\nforged", "\u202eabc"} {

@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testca"
 )
 
@@ -50,6 +51,7 @@ func (g *reloadingNode) serveAPI() func(name string) int {
 const withPlan = "limits: [{name: api, rate: 5/min, plans: {pro: {rate: 9/min}}}]\n"
 
 func TestATokenCanBeRevokedWhileAReloadIsRejected(t *testing.T) {
+	scale.SkipIfQuick(t)
 	const access = "tokens_file: tokens\ntls: {cert_file: n1.pem, key_file: n1-key.pem}\n"
 	for name, c := range map[string]struct{ file, content string }{
 		"a plan in use":        {"jatah.yaml", access + twoLimits},

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/substr"
 	"github.com/jatah-io/jatah/test/kit/testca"
 	"github.com/jatah-io/jatah/test/kit/testlog"
@@ -213,6 +214,7 @@ func TestAFileThatIsMissing(t *testing.T) {
 }
 
 func TestSIGHUPReloadsWhateverHasChanged(t *testing.T) {
+	scale.SkipIfQuick(t)
 	withReloader(t, oneLimit, func(t *testing.T, g *reloadingNode) {
 		g.running()
 		time.Sleep(time.Second + time.Millisecond) // no step of the test coincides with a poll
@@ -375,6 +377,7 @@ func (g *reloadingNode) successful() bool {
 
 // The rules of a file suit the ports of that file. The ports that are open may need stricter ones.
 func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {
+	scale.SkipIfQuick(t)
 	const (
 		public, local = "http: 0.0.0.0:1\n", "http: 127.0.0.1:1\n"
 		tokens, open  = "tokens_file: tokens\n", "insecure_admin: true\n"

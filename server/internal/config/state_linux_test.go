@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/internal/nodeerr"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
+	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
@@ -43,6 +44,7 @@ func (m machine) serveFormer(name string) *jatah.Node {
 }
 
 func TestServersOnOnePortOfTwoAddressesHaveTheirOwnDirectories(t *testing.T) {
+	scale.SkipIfQuick(t)
 	for _, second := range []string{"a", "b"} {
 		for _, firstRuns := range []bool{true, false} {
 			m := newMachine(t)
@@ -101,6 +103,7 @@ func TestARunningNeighbourWithoutAnAddressKeepsItsState(t *testing.T) {
 }
 
 func TestAServerKeepsItsDirectoryUnlessAnotherCanHaveIt(t *testing.T) {
+	scale.SkipIfQuick(t)
 	m := newMachine(t)
 	m.serveFormer("a").Close()
 	m.serve("a", "127.0.0.1", "8080").Close()

@@ -73,6 +73,24 @@ func SkipIfSmall(t testing.TB) {
 	}
 }
 
+// Quick returns small in a plain "go test", and full in each step of the gate. Unlike with [Pick], that includes the
+// race detector, which runs at the default scale.
+func Quick[T any](small, full T) T {
+	if Race {
+		return full
+	}
+	return Pick(small, full)
+}
+
+// SkipIfQuick skips a test only in a plain "go test". It is for scenarios that take a tenth of a second or more. Unlike
+// with [SkipIfSmall], the gate also runs them under the race detector.
+func SkipIfQuick(t testing.TB) {
+	t.Helper()
+	if Quick(true, false) {
+		t.Skip("slow; runs with JATAH_TEST_SCALE=2 or more, and with -race")
+	}
+}
+
 // SkipUnderRace skips a test that gains nothing from the race detector: one that runs on a single goroutine, one that
 // counts allocations, or a long simulation of code that shorter tests also run.
 func SkipUnderRace(t testing.TB) {
