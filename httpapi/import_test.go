@@ -41,7 +41,6 @@ func TestImportOfAKey(t *testing.T) {
 		"used=1&reset_at=soon":      "must be a time",
 		"used=1&plan=gold":          "it has pro",
 		"used=1&request_quota=many": "request_quota: ",
-		"used=1&plan=pro&request_quota=1/s%2B9/h": "the quota does not fit",
 	} {
 		a.want(400, put+query, "", want)
 	}
@@ -64,6 +63,17 @@ func TestAnImportDoesNotUndoAChangeOfTheQuota(t *testing.T) {
 			a.want(200, "POST /v1/take", `{"limit":"q","key":"`+key+`"`+c.take+`}`, "")
 			a.want(200, "PUT /v1/keys?limit=q&used=50&request_quota=500/d&key="+key+c.row, "", c.want)
 		}
+	})
+}
+
+// A key keeps its quota when its limit changes, so an export may have one that does not fit the limit.
+func TestAnImportIgnoresAQuotaThatNoLongerFits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t, Config{})
+		a.want(201, "PUT /v1/limits/q", `{"algorithm":"fixed_window","rate":"100/d","plans":{"pro":{"rate":"900/d"}}}`, "")
+		const put = "PUT /v1/keys?limit=q&used=50"
+		a.want(200, put+"&key=burst&request_quota=500/d,burst=70", "", `"used":50,"burst":100`)
+		a.want(200, put+"&key=period&request_quota=500/h&plan=pro", "", `"used":50,"burst":900`)
 	})
 }
 
