@@ -31,7 +31,8 @@ func tally(cost int64, line []byte) int64 {
 	}
 	for _, choice := range event.Choices {
 		for name, part := range choice.Delta {
-			if name != "role" && part != nil && part != "" {
+			list, isList := part.([]any) // some providers send an empty list of tool calls with each word
+			if name != "role" && part != nil && part != "" && (!isList || len(list) > 0) {
 				cost += int64(max(1, len(fmt.Sprint(part))/bytesPerToken))
 			}
 		}

@@ -97,6 +97,8 @@ func testGateway(t *testing.T, command ...string) *testedGateway {
 		{"an early usage of zero", usageEvent(0) + wordEvent + usageEvent(70) + doneEvent, false, 70},
 		{"break after an early usage of zero", usageEvent(0) + wordEvent, true, unreported},
 		{"break after the usage of the prompt", usageEvent(1000) + strings.Repeat(wordEvent, 50), true, 1050},
+		{"an empty list beside the text", strings.Replace(wordEvent, `"word"`, `"word","tool_calls":[]`, 1) + doneEvent,
+			false, unreported},
 		{"a final usage of zero", wordEvent + usageEvent(0) + doneEvent, false, unreported},
 		{"usage without a total", wordEvent + partsEvent + doneEvent, false, 420},
 		{"usage without any number", wordEvent + `data: {"usage":{}}` + "\n\n" + doneEvent, false, unreported},
