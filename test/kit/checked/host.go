@@ -1,7 +1,6 @@
 package checked
 
 import (
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -106,19 +105,10 @@ func (h *Host) Alive() (n int) {
 
 // AtOnce calls f for all hosts concurrently, and waits for the calls.
 func AtOnce(hosts []*Host, f func(*Host)) {
-	var wg sync.WaitGroup
-	for _, h := range hosts {
-		wg.Go(func() { f(h) })
-	}
-	wg.Wait()
+	testnode.Concurrently(len(hosts), func(i int) { f(hosts[i]) })
 }
 
 // Takes sends n takes, and counts what was admitted.
-func (h *Host) Takes(key string, n int) (ok int64) {
-	for range n {
-		if h.Take(key, 1).OK {
-			ok++
-		}
-	}
-	return ok
+func (h *Host) Takes(key string, n int) int64 {
+	return int64(testnode.Send(n, 0, func(int) jatah.Decision { return h.Take(key, 1) }).Allowed())
 }

@@ -3,7 +3,6 @@ package checked
 import (
 	"os"
 	"path/filepath"
-	"sync"
 	"testing"
 	"time"
 
@@ -56,16 +55,13 @@ func (cc *Cluster) CrashAll(dir string) { cc.Kill(cc.StateFiles(dir), cc.Up()...
 
 // StopAll ends all processes in good order: one after the other, or all at the same time.
 func (cc *Cluster) StopAll(together bool) {
-	var ended sync.WaitGroup
+	if together {
+		AtOnce(cc.Up(), (*Host).Leave)
+	}
 	for _, h := range cc.Up() {
-		if together {
-			ended.Go(h.Leave)
-			continue
-		}
 		h.Leave()
 		time.Sleep(time.Second)
 	}
-	ended.Wait()
 }
 
 // StartAll starts a process on each host, some time apart.

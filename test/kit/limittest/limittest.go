@@ -44,7 +44,7 @@ func Resolve(n *jatah.Node, limit string) *jatah.Limiter {
 }
 
 // Plan returns l under one of its plans.
-func Plan(t *testing.T, l *jatah.Limiter, name string) *jatah.Limiter {
+func Plan(t testing.TB, l *jatah.Limiter, name string) *jatah.Limiter {
 	t.Helper()
 	p, err := l.Plan(name)
 	if err != nil {
@@ -54,7 +54,7 @@ func Plan(t *testing.T, l *jatah.Limiter, name string) *jatah.Limiter {
 }
 
 // With returns l under a per-request quota.
-func With(t *testing.T, l *jatah.Limiter, quota jatah.Quota) *jatah.Limiter {
+func With(t testing.TB, l *jatah.Limiter, quota jatah.Quota) *jatah.Limiter {
 	t.Helper()
 	l, err := l.With(quota)
 	if err != nil {
@@ -75,7 +75,7 @@ func Drain(l *jatah.Limiter, key string) (passed int) {
 func IsFallback(s jatah.Source) bool { return s != jatah.SourceLocal && s != jatah.SourceOwner }
 
 // Peek returns the state of a key.
-func Peek(t *testing.T, l *jatah.Limiter, key string) jatah.State {
+func Peek(t testing.TB, l *jatah.Limiter, key string) jatah.State {
 	t.Helper()
 	state, err := l.Peek(t.Context(), key)
 	if err != nil {
@@ -85,7 +85,7 @@ func Peek(t *testing.T, l *jatah.Limiter, key string) jatah.State {
 }
 
 // SetOverride sets overrides of a limit.
-func SetOverride(t *testing.T, n *jatah.Node, limit string, overrides ...jatah.Override) {
+func SetOverride(t testing.TB, n *jatah.Node, limit string, overrides ...jatah.Override) {
 	t.Helper()
 	if err := n.SetOverride(t.Context(), limit, overrides...); err != nil {
 		t.Fatal(err)
@@ -93,7 +93,7 @@ func SetOverride(t *testing.T, n *jatah.Node, limit string, overrides ...jatah.O
 }
 
 // SetLimits replaces the node's own limits.
-func SetLimits(t *testing.T, n *jatah.Node, limits ...jatah.Limit) {
+func SetLimits(t testing.TB, n *jatah.Node, limits ...jatah.Limit) {
 	t.Helper()
 	if err := testnode.SetLimits(n, limits...); err != nil {
 		t.Fatal(err)
@@ -138,7 +138,7 @@ func CancelAfter(ctx context.Context, d time.Duration) (context.Context, context
 }
 
 // Top returns the top keys of a limit.
-func Top(t *testing.T, n *jatah.Node, limit string, keys int) inspect.Top {
+func Top(t testing.TB, n *jatah.Node, limit string, keys int) inspect.Top {
 	t.Helper()
 	top, err := n.Inspect().Top(t.Context(), limit, keys)
 	if err != nil {

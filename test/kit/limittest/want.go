@@ -12,7 +12,7 @@ import (
 )
 
 // WantLeft checks how many tokens a key has left.
-func WantLeft(t *testing.T, l *jatah.Limiter, key string, want int64) {
+func WantLeft(t testing.TB, l *jatah.Limiter, key string, want int64) {
 	t.Helper()
 	if s, err := l.Peek(t.Context(), key); err != nil || s.Remaining != want {
 		t.Errorf("%s has %d left for %s, want %d; error %v", s.Limit, s.Remaining, key, want, err)
@@ -20,7 +20,7 @@ func WantLeft(t *testing.T, l *jatah.Limiter, key string, want int64) {
 }
 
 // WantOK checks that a request was allowed.
-func WantOK(t *testing.T, what string, d jatah.Decision) {
+func WantOK(t testing.TB, what string, d jatah.Decision) {
 	t.Helper()
 	if !d.OK || d.Err != nil {
 		t.Errorf("%s: got %v, want allowed", what, d)
@@ -28,13 +28,13 @@ func WantOK(t *testing.T, what string, d jatah.Decision) {
 }
 
 // WantAllowed checks that a request was allowed, and what remains.
-func WantAllowed(t *testing.T, what string, d jatah.Decision, remaining int64) {
+func WantAllowed(t testing.TB, what string, d jatah.Decision, remaining int64) {
 	t.Helper()
 	expect.Has(t, what, d, expect.Values{"OK": true, "Err": nil, "Remaining": remaining})
 }
 
 // WantDenied checks that a request was denied without an error, and what remains.
-func WantDenied(t *testing.T, what string, d jatah.Decision, remaining int64) {
+func WantDenied(t testing.TB, what string, d jatah.Decision, remaining int64) {
 	t.Helper()
 	expect.Has(t, what, d, expect.Values{"OK": false, "Err": nil, "Remaining": remaining})
 }

@@ -63,12 +63,12 @@ func (b *Balancer) CloseStreams() {
 // Transport returns the value for Config.Transport of a host that can only dial [BalancerAddr]. The host accepts
 // nothing, and the test fails if it sends a datagram or dials another address.
 func (b *Balancer) Transport(host int) memberlist.Transport {
-	return confined{balanced{Transport(b.cluster.tb, b.cluster.Net, Addr(host)), b, host}}
+	return confined{balanced{Transport(b.cluster.T, b.cluster.Net, Addr(host)), b, host}}
 }
 
 // PeerTransport returns the value for Config.Transport of an ordinary host that can also dial [BalancerAddr].
 func (b *Balancer) PeerTransport(host int) memberlist.Transport {
-	return balanced{Transport(b.cluster.tb, b.cluster.Net, Addr(host)), b, host}
+	return balanced{Transport(b.cluster.T, b.cluster.Net, Addr(host)), b, host}
 }
 
 func (b *Balancer) pick(source int) (backend int, ok bool) {
@@ -90,13 +90,13 @@ func (confined) PacketCh() <-chan *memberlist.Packet { return nil }
 func (confined) StreamCh() <-chan net.Conn           { return nil }
 
 func (c confined) WriteTo(_ []byte, to string) (time.Time, error) {
-	c.balancer.cluster.tb.Errorf("host %d has sent a datagram to %s", c.host, to)
+	c.balancer.cluster.T.Errorf("host %d has sent a datagram to %s", c.host, to)
 	return time.Now(), syscall.EHOSTUNREACH
 }
 
 func (c confined) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
 	if to != BalancerAddr {
-		c.balancer.cluster.tb.Errorf("host %d has dialed %s, want only the balancer", c.host, to)
+		c.balancer.cluster.T.Errorf("host %d has dialed %s, want only the balancer", c.host, to)
 		return nil, syscall.EHOSTUNREACH
 	}
 	return c.balanced.DialTimeout(to, timeout)

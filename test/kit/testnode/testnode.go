@@ -3,11 +3,16 @@
 // A node logs nothing unless its Config has a Logger, and it is closed when the test ends. In a synctest bubble, pass
 // the bubble's own T. Each function fails the test on an error, so call it from the test's goroutine.
 //
-// A test of several nodes begins like this, in a bubble:
+// A [Cluster] is the harness for tests of several nodes. It starts, scales, deploys and crashes them, and sends them
+// requests, whose decisions a test then counts as [Calls]. In a bubble:
 //
 //	c := testnode.StartCluster(t, 3, testnode.Config{Limits: limits})
-//	c.Crash(2)
-//	node := c.Restart(2)
+//	instances := c.Add(2, testnode.Config{Servers: testnode.Addrs(3)})
+//	c.PowerOff(1)
+//	calls := c.Route("api", instances...).Send("ada", 200, 10*time.Millisecond)
+//	expect.Equal(t, "allowed", calls.Allowed(), 100)
+//
+// A [Balancer], a [Firewall], a [DNS] server and a [CPULimit] stand in for what surrounds the nodes in production.
 package testnode
 
 import (

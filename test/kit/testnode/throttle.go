@@ -59,7 +59,7 @@ func (c *Cluster) withCPULimit(i int, inner memberlist.Transport) memberlist.Tra
 	}
 	t := &throttled{Transport: inner, outbox: outbox{cpu: c.cpus[i]},
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn)}
-	ctx := c.tb.Context()
+	ctx := c.T.Context()
 	go relay(ctx, inner.PacketCh(), t.packets, func(p *memberlist.Packet) *memberlist.Packet { t.cpu.Wait(); return p })
 	go relay(ctx, inner.StreamCh(), t.streams, t.wrap)
 	return t

@@ -1,10 +1,8 @@
 package testnode
 
 import (
-	"net"
 	"os"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/memberlist"
 )
@@ -22,18 +20,9 @@ func NeedUDP(tb testing.TB, why string) {
 	}
 }
 
-// withoutUDP is a transport that loses all datagrams.
-type withoutUDP struct{ memberlist.Transport }
-
-func (withoutUDP) WriteTo([]byte, string) (time.Time, error) { return time.Now(), nil }
-
-func (withoutUDP) WriteToAddress([]byte, memberlist.Address) (time.Time, error) {
-	return time.Now(), nil
-}
-
-func (t withoutUDP) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	if aware, ok := t.Transport.(memberlist.NodeAwareTransport); ok {
-		return aware.DialAddressTimeout(to, timeout)
-	}
-	return t.DialTimeout(to.Addr, timeout)
+// withoutUDP returns a transport that loses all datagrams.
+func withoutUDP(t memberlist.Transport) memberlist.Transport {
+	w := new(Firewall)
+	w.Set(Rules{DropsUDP: func(string, string, []byte) bool { return true }})
+	return guarded{Transport: t, firewall: w}
 }
