@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
@@ -52,7 +53,7 @@ func TestAnOverrideReplacesThePlanAndTheQuotaOfARequest(t *testing.T) {
 			c.override.Key = fmt.Sprint("defined", i)
 			limit.Overrides = append(limit.Overrides, c.override)
 		}
-		nodes := testnode.StartCluster(t, 3, testnode.Config{Limits: []jatah.Limit{limit}}).Nodes()
+		nodes := threeNodes(t, limit).Nodes()
 		for i, c := range cases {
 			at := func(node *jatah.Node) *jatah.Limiter {
 				return limittest.With(t, limittest.Plan(t, limittest.Resolve(node, "tokens"), c.plan), c.quota)
@@ -80,8 +81,7 @@ func TestAnOverrideReplacesThePlanAndTheQuotaOfARequest(t *testing.T) {
 }
 
 func TestMonthsAndOverridesOutliveRestarts(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		time.Sleep(time.Until(midnightOf(3, 12)))
 		cfg := testnode.Config{Node: "n", StateDir: t.TempDir(), Limits: []jatah.Limit{monthlyTokens()}}
 		node := testnode.Start(t, cfg)
@@ -136,15 +136,11 @@ func TestABlockLeavesTheOverrideInPlace(t *testing.T) {
 				c.caller.Take(t.Context(), key, 3000)
 				c.block.Block, c.block.Until = true, time.Now().Add(time.Second)
 				limittest.SetOverride(t, nodes[0], "tokens", c.block)
-				if d := l.Take(t.Context(), key, 1); !d.Blocked {
-					t.Errorf("%s: got %v, want blocked", what, d)
-				}
+				expect.Equal(t, what+": blocked", l.Take(t.Context(), key, 1).Blocked, true)
 				time.Sleep(3 * time.Second)
 				state, _ := l.Peek(t.Context(), key)
 				wantMonth(t, what, state.Remaining, state.ResetAfter, 2000, midnightOf(2, 1))
-				if d := c.caller.Take(t.Context(), key, 2000); !d.OK {
-					t.Errorf("%s after the block: got %v, want allowed", what, d)
-				}
+				limittest.WantOK(t, what+" after the block", c.caller.Take(t.Context(), key, 2000))
 			}
 		})
 	}

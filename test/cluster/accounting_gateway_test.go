@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -105,8 +104,7 @@ type gateways struct {
 }
 
 func runGateways(t *testing.T, f func(t *testing.T, all *gateways)) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		all := &gateways{t: t, net: simnet.New(1), dir: t.TempDir()}
 		all.start()
 		defer time.Sleep(time.Minute) // for the goroutines of gossip
@@ -116,26 +114,18 @@ func runGateways(t *testing.T, f func(t *testing.T, all *gateways)) {
 }
 
 func (all *gateways) start() {
-	var starts sync.WaitGroup
-	for i := range all.at {
+	testnode.Concurrently(len(all.at), func(i int) {
 		cfg := jatah.Config{Node: fmt.Sprint("n", i+1), Join: testnode.Addrs(3), Logger: slog.New(slog.DiscardHandler),
 			Transport: testnode.Transport(all.t, all.net, testnode.Addr(i+1))}
-		starts.Go(func() {
-			var err error
-			all.at[i], err = startGateway(all.t.Context(), cfg, filepath.Join(all.dir, cfg.Node))
-			expect.Is(all.t, "the start", err, nil)
-		})
-	}
-	starts.Wait()
+		var err error
+		all.at[i], err = startGateway(all.t.Context(), cfg, filepath.Join(all.dir, cfg.Node))
+		expect.Is(all.t, "the start", err, nil)
+	})
 	time.Sleep(5 * time.Second)
 }
 
 func (all *gateways) stop() {
-	var stops sync.WaitGroup
-	for _, g := range all.at {
-		stops.Go(func() { g.node.Close() })
-	}
-	stops.Wait()
+	testnode.Concurrently(len(all.at), func(i int) { all.at[i].node.Close() })
 }
 
 // call makes a call that is estimated at 8,000 tokens, and uses 1,000.
@@ -203,9 +193,7 @@ func TestTheGatewayOfTheGuideSettlesItsStreamsInADeployment(t *testing.T) {
 		}))
 		for i := range 10 {
 			stream, err := server.Client().Get(fmt.Sprint("http://gateway/", i))
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			defer stream.Body.Close()
 		}
 		drain, cancel := context.WithTimeout(t.Context(), 3*time.Second)
@@ -272,8 +260,7 @@ func TestAHoldFarFromItsLimitsIsLocal(t *testing.T) {
 	for _, rate := range []jatah.Rate{jatah.PerMinute(6000), jatah.PerMinute(1e6), jatah.PerDay(1e9)} {
 		limits = append(limits, jatah.Limit{Name: fmt.Sprint("api", len(limits)), Rate: rate})
 	}
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		n := testnode.StartFleet(t, 1, 0, 3, limits).Node(2)
 		for i := range 100 {
 			var reqs []jatah.Request

@@ -3,7 +3,6 @@ package cluster_test
 import (
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/test/kit/expect"
@@ -22,20 +20,8 @@ import (
 
 // slowDownAnOwner delays all packets to a peer or server by more than a take waits, until end is called. That node is
 // never one of the first two instances of a fleet of three.
-func (f *loadedFleet) slowDownAnOwner() (end func()) {
-	const slow = 3
-	hosts := len(f.Nodes())
-	late := simnet.Conditions{DelayMin: 60 * time.Millisecond, DelayMax: 120 * time.Millisecond}
-	for i := 1; i <= hosts; i++ {
-		if err := f.Net.SetLink(testnode.Addr(i), testnode.Addr(slow), late); err != nil {
-			f.t.Fatal(err)
-		}
-	}
-	return func() {
-		for i := 1; i <= hosts; i++ {
-			f.Net.UnsetLink(testnode.Addr(i), testnode.Addr(slow))
-		}
-	}
+func slowDownAnOwner(f *testnode.Cluster) (end func()) {
+	return f.DelayTo(3, f.Hosts(), 60*time.Millisecond, 120*time.Millisecond)
 }
 
 // loginLimits are those of docs/how-to/login.md.
@@ -48,31 +34,22 @@ var loginLimits = []jatah.Limit{
 // A login tries a user's correct password at the i-th instance, and returns the HTTP status.
 type login func(i int, user string) (status int)
 
-func loginByMiddleware(f *loadedFleet) login {
+func loginByMiddleware(f *testnode.Cluster) login {
 	var sites []http.Handler
-	for i, node := range f.instances {
-		var rule middleware.Rule
+	for i, node := range f.Replicas() {
+		var limits []middleware.RuleLimit
 		for _, l := range loginLimits {
-			rule.Limits = append(rule.Limits,
-				middleware.RuleLimit{Limiter: f.at(i, l.Name), Key: middleware.ByHeader("User"), Counts: middleware.Failures})
+			limits = append(limits,
+				middleware.RuleLimit{Limiter: f.At(i, l.Name), Key: middleware.ByHeader("User"), Counts: middleware.Failures})
 		}
-		rules, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{rule}})
-		if err != nil {
-			f.t.Fatal(err)
-		}
-		sites = append(sites, rules.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
+		sites = append(sites, siteWith(f.T, node, limits...))
 	}
-	return func(i int, user string) int {
-		r, w := httptest.NewRequest("POST", "/login", nil), httptest.NewRecorder()
-		r.Header.Set("User", user)
-		sites[i].ServeHTTP(w, r)
-		return w.Code
-	}
+	return func(i int, user string) int { return postAs(sites[i], user, "/login", "").Code }
 }
 
-func loginByHTTPAPI(f *loadedFleet) login {
+func loginByHTTPAPI(f *testnode.Cluster) login {
 	var apis []http.Handler
-	for _, node := range f.instances {
+	for _, node := range f.Replicas() {
 		apis = append(apis, httpapi.New(node, httpapi.Config{}))
 	}
 	return func(i int, user string) int {
@@ -80,11 +57,7 @@ func loginByHTTPAPI(f *loadedFleet) login {
 		for _, l := range loginLimits {
 			takes = append(takes, fmt.Sprintf(`{"limit":%q,"key":%q}`, l.Name, user))
 		}
-		body := strings.NewReader(`{"takes":[` + strings.Join(takes, ",") + `]}`)
-		r, w := httptest.NewRequest("POST", "/v1/take-all", body), httptest.NewRecorder()
-		r.Header.Set("Content-Type", "application/json")
-		apis[i].ServeHTTP(w, r)
-		return w.Code
+		return postAs(apis[i], user, "/v1/take-all", `{"takes":[`+strings.Join(takes, ",")+`]}`).Code
 	}
 }
 
@@ -93,11 +66,12 @@ func loginByHTTPAPI(f *loadedFleet) login {
 func TestASlowNodeLocksNobodyOutOfALogin(t *testing.T) {
 	scale.SkipIfSmall(t)
 	t.Parallel()
-	for name, open := range map[string]func(*loadedFleet) login{"middleware": loginByMiddleware, "HTTP": loginByHTTPAPI} {
+	ways := map[string]func(*testnode.Cluster) login{"middleware": loginByMiddleware, "HTTP": loginByHTTPAPI}
+	for name, open := range ways {
 		t.Run(name, func(t *testing.T) {
-			inFleets(t, 3, loginLimits, func(f *loadedFleet) {
+			inFleets(t, 3, loginLimits, func(f *testnode.Cluster) {
 				try := open(f)
-				time.AfterFunc(15*time.Second, f.slowDownAnOwner())
+				time.AfterFunc(15*time.Second, slowDownAnOwner(f))
 				var lockedOut, failedOften atomic.Int64
 				var users sync.WaitGroup
 				for i := range 30 {
@@ -117,8 +91,8 @@ func TestASlowNodeLocksNobodyOutOfALogin(t *testing.T) {
 					})
 				}
 				users.Wait()
-				expect.InRange(f.t, "users who failed five times", failedOften.Load(), 1, 30)
-				expect.Equal(f.t, "users who are locked out", lockedOut.Load(), 0)
+				expect.InRange(f.T, "users who failed five times", failedOften.Load(), 1, 30)
+				expect.Equal(f.T, "users who are locked out", lockedOut.Load(), 0)
 			})
 		})
 	}
@@ -139,14 +113,14 @@ func TestEstimatesThatFailAtASlowNodeCostNothing(t *testing.T) {
 		parent := fmt.Sprint("parent-", i)
 		limits = append(limits, monthly(parent, "", 2_000_000), monthly(fmt.Sprint("child-", i), parent, 1_000_000))
 	}
-	inFleets(t, 3, limits, func(f *loadedFleet) {
-		end := f.slowDownAnOwner()
+	inFleets(t, 3, limits, func(f *testnode.Cluster) {
+		end := slowDownAnOwner(f)
 		allowed, failed := map[string]int64{}, map[string]int{}
 		for i := range 5 * customers {
 			key := fmt.Sprint(i % customers)
 			for _, limit := range []string{"budget", "child-" + key} {
 				kind, _, _ := strings.Cut(limit, "-")
-				if f.at(i%2, limit).Take(f.t.Context(), key, estimate).OK {
+				if f.At(i%2, limit).Take(f.T.Context(), key, estimate).OK {
 					allowed[kind] += estimate
 				} else {
 					failed[kind]++
@@ -159,13 +133,13 @@ func TestEstimatesThatFailAtASlowNodeCostNothing(t *testing.T) {
 		counted := map[string]int64{}
 		for i := range customers {
 			key := fmt.Sprint(i)
-			counted["budget"] += limittest.Peek(f.t, f.at(0, "budget"), key).Spent
-			counted["child"] += limittest.Peek(f.t, f.at(0, "child-"+key), key).Spent
-			counted["parent"] += limittest.Peek(f.t, f.at(0, "parent-"+key), "parent-"+key).Spent
+			counted["budget"] += limittest.Peek(f.T, f.At(0, "budget"), key).Spent
+			counted["child"] += limittest.Peek(f.T, f.At(0, "child-"+key), key).Spent
+			counted["parent"] += limittest.Peek(f.T, f.At(0, "parent-"+key), "parent-"+key).Spent
 		}
 		allowed["parent"] = allowed["child"]
-		expect.InRange(f.t, "failed takes", min(failed["budget"], failed["child"]), 1, 5*customers)
-		expect.Equal(f.t, "tokens that count", counted, allowed)
+		expect.InRange(f.T, "failed takes", min(failed["budget"], failed["child"]), 1, 5*customers)
+		expect.Equal(f.T, "tokens that count", counted, allowed)
 	})
 }
 
@@ -174,18 +148,18 @@ func TestTakesThatFailAtASlowNodeDoNotUseUpTheDay(t *testing.T) {
 	const users = 12
 	login := jatah.Limit{Name: "login", Rates: []jatah.Rate{jatah.PerMinute(5), jatah.PerDay(20)},
 		Fallback: jatah.FallbackWait}
-	inFleets(t, 3, []jatah.Limit{login}, func(f *loadedFleet) {
-		end := f.slowDownAnOwner()
-		allowed := countPassed(5*users, 3*time.Second, func(i int) bool {
-			return f.at(i%2, "login").Take(f.t.Context(), fmt.Sprint(i%users), 1).OK
-		})
+	inFleets(t, 3, []jatah.Limit{login}, func(f *testnode.Cluster) {
+		end := slowDownAnOwner(f)
+		allowed := int64(testnode.Spray(5*users, 3*time.Second/(5*users), func(i int) jatah.Decision {
+			return f.At(i%2, "login").Take(f.T.Context(), fmt.Sprint(i%users), 1)
+		}).Allowed())
 		end()
 		time.Sleep(5 * time.Second)
 		var counted int64
 		for i := range users {
-			counted += limittest.Peek(f.t, f.at(0, "login"), fmt.Sprint(i)).Spent
+			counted += limittest.Peek(f.T, f.At(0, "login"), fmt.Sprint(i)).Spent
 		}
-		expect.InRange(f.t, "allowed takes", allowed, 1, 5*users-1)
-		expect.Equal(f.t, "tokens of the day that count", counted, allowed)
+		expect.InRange(f.T, "allowed takes", allowed, 1, 5*users-1)
+		expect.Equal(f.T, "tokens of the day that count", counted, allowed)
 	})
 }

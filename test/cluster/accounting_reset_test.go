@@ -114,8 +114,7 @@ func TestATakeAfterAResetIsRefunded(t *testing.T) {
 }
 
 func TestAResetOutlastsARestart(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		ctx, cfg := t.Context(), testnode.Config{Limits: []jatah.Limit{dollars}}
 		cfg.StateDir = t.TempDir()
 		node := testnode.Start(t, cfg)
@@ -136,8 +135,7 @@ func TestAResetOutlastsARestart(t *testing.T) {
 
 // A service that resets each key after a login must have as much room for other keys as a new node.
 func TestKeysThatWereResetTakeNoRoomOfAStandaloneNode(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		fits := func(resets int) (keys int) {
 			cfg := testnode.Config{Limits: []jatah.Limit{dollars}}
 			cfg.MaxKeys = 1000

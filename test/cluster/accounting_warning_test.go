@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -29,8 +28,7 @@ func warnCustomers(ctx context.Context, node *jatah.Node, warnOnce func(id strin
 // Each customer has an own quota in the default mode, and calls all replicas, which take turns at the poll. The even
 // customers stop exactly at 80%, and the odd ones a token below.
 func TestEachCustomerAbove80PercentIsWarnedOnceADay(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		c := threeNodes(t, jatah.Limit{Name: "daily", Rate: jatah.PerDay(1000), Algorithm: jatah.FixedWindow,
 			Calendar: jatah.CalendarDay})
 		const customers = 40
@@ -45,7 +43,7 @@ func TestEachCustomerAbove80PercentIsWarnedOnceADay(t *testing.T) {
 		for call := range 80 {
 			for i := range customers {
 				id, cost := fmt.Sprint("customer-", i), int64(50+i)
-				daily, _ := c.Node(1 + (call+i)%3).Lookup("daily")
+				daily := c.Limiter(1+(call+i)%3, "daily")
 				quota := limittest.With(t, daily, jatah.Quota{Rate: jatah.PerDay(100 * cost)})
 				if call == 0 {
 					cost -= int64(i % 2)

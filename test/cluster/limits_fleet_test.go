@@ -1,16 +1,15 @@
 package cluster_test
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testlog"
 	"github.com/jatah-io/jatah/test/kit/testnode"
@@ -19,10 +18,8 @@ import (
 // fleet is the recommended setup: servers on the first hosts, and instances whose code defines the limits.
 type fleet struct {
 	*testnode.Cluster
-	t     *testing.T
-	log   testlog.Log     // of all nodes
-	cfg   testnode.Config // of the servers
-	hosts int
+	log testlog.Log     // of all nodes
+	cfg testnode.Config // of the servers
 }
 
 // instance is one process of a service. Its Limiter is that of its first limit.
@@ -35,50 +32,40 @@ type instance struct {
 // withFleet runs a test in a bubble, beside cfg.Expect servers, or three.
 func withFleet(t *testing.T, cfg testnode.Config, test func(t *testing.T, f *fleet)) {
 	scale.SkipIfShort(t)
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		if cfg.Expect == 0 {
-			cfg.Expect = 3
-		}
-		f := &fleet{Cluster: testnode.NewCluster(t, scale.FirstSeed()), t: t, cfg: cfg, hosts: cfg.Expect}
+	simulate(t, func(t *testing.T) {
+		cfg.Expect = cmp.Or(cfg.Expect, 3)
+		f := &fleet{Cluster: testnode.NewCluster(t, scale.FirstSeed()), cfg: cfg}
 		f.cfg.Join, f.cfg.Logger = testnode.Addrs(cfg.Expect), f.log.Logger()
-		f.SetConditions(simnet.Conditions{DelayMin: time.Millisecond / 4, DelayMax: time.Millisecond / 2})
+		f.SetDelay(time.Millisecond/4, time.Millisecond/2)
 		f.startServers()
 		test(t, f)
 	})
 }
 
-func (f *fleet) servers() []*jatah.Node { return f.Nodes()[:f.cfg.Expect] }
+func (f *fleet) serverHosts() []int { return testnode.Hosts(1, f.cfg.Expect) }
+
+func (f *fleet) servers() []*jatah.Node { return convert.All(f.serverHosts(), f.Node) }
 
 func (f *fleet) startServers() {
-	for host := 1; host <= f.cfg.Expect; host++ {
-		f.Open(host, f.cfg)
-	}
-	testnode.WaitReady(f.t, f.servers()...)
+	f.StartAll(f.cfg, f.serverHosts()...)
 	time.Sleep(2 * time.Second)
 }
 
-func (f *fleet) crashServers() {
-	for host := 1; host <= f.cfg.Expect; host++ {
-		<-f.Crash(host)
-	}
-}
+func (f *fleet) crashServers() { f.Kill(f.serverHosts()...) }
 
 // launch starts an instance, and returns as soon as it has defined its limits. List a parent after its child.
 func (f *fleet) launch(limits ...jatah.Limit) instance {
 	in := f.launchConfigured()
 	for _, l := range slices.Backward(limits) {
-		in.Limiter = mustDefine(f.t, in.node, l)
+		in.Limiter = mustDefine(f.T, in.node, l)
 	}
 	return in
 }
 
 // launchConfigured starts an instance with these limits in its file. Its Limiter is that of "api".
 func (f *fleet) launchConfigured(limits ...jatah.Limit) instance {
-	f.hosts++
-	node := f.Start(f.hosts, testnode.Config{Servers: f.cfg.Join, Logger: f.cfg.Logger, Limits: limits})
-	api, _ := node.Lookup("api")
-	return instance{api, node, f.hosts}
+	host := f.Add(1, testnode.Config{Servers: f.cfg.Join, Logger: f.cfg.Logger, Limits: limits})[0]
+	return instance{f.Limiter(host, "api"), f.Node(host), host}
 }
 
 // deploy launches instances, and lets them settle.
@@ -90,67 +77,45 @@ func (f *fleet) deploy(count int, limits ...jatah.Limit) (service []instance) {
 	return service
 }
 
-func (f *fleet) stop(instances ...instance) {
-	for _, in := range instances {
-		expect.Is(f.t, "Close", in.node.Close(), nil)
-	}
+func hostsOf(instances []instance) []int {
+	return convert.All(instances, func(in instance) int { return in.host })
 }
 
-func (f *fleet) isolate(instances ...instance) {
-	for _, in := range instances {
-		f.Net.Isolate(testnode.Addr(in.host))
-	}
-}
+func (f *fleet) stop(instances ...instance)    { f.Stop(hostsOf(instances)...) }
+func (f *fleet) isolate(instances ...instance) { f.Isolate(hostsOf(instances)...) }
 
-func (f *fleet) publish(l jatah.Limit) {
-	_, err := f.Node(1).Publish(f.t.Context(), l)
-	expect.Is(f.t, "Publish", err, nil)
-}
+func (f *fleet) publish(l jatah.Limit) { publishAt(f.T, f.Node(1), l) }
 
 // wantRate checks the count of the rate that each server has for "api". 0 means that it has no such limit.
 func (f *fleet) wantRate(when string, want int64) {
-	f.t.Helper()
+	f.T.Helper()
 	for _, server := range f.servers() {
 		var got int64
 		if l, ok := server.Lookup("api"); ok {
 			got = l.Limit().Rate.Count
 		}
-		expect.Equal(f.t, when+", the rate at "+server.Name(), got, want)
+		expect.Equal(f.T, when+", the rate at "+server.Name(), got, want)
 	}
 }
-
-type tally struct{ admitted, denied, waited, byFallback int }
 
 // newUsers is the key with which send makes each request for another user.
 const newUsers = ""
 
 // send makes requests at a fixed interval, to the instances in turn.
-func (f *fleet) send(to []instance, key string, requests int, interval time.Duration) (n tally) {
-	next := time.Now()
+func (f *fleet) send(to []instance, key string, requests int, interval time.Duration) testnode.Calls {
+	var load testnode.Load
+	began := time.Now()
 	for i := range requests {
-		user, began := key, time.Now()
-		if key == newUsers {
-			user = fmt.Sprint("user", began.UnixNano())
-		}
-		d := to[i%len(to)].Take(f.t.Context(), user, 1)
-		if d.OK {
-			n.admitted++
-		} else {
-			n.denied++
-		}
-		if time.Since(began) > 0 {
-			n.waited++
-		}
-		if limittest.IsFallback(d.Source) {
-			n.byFallback++
-		}
-		next = next.Add(interval)
-		time.Sleep(time.Until(next))
+		user := cmp.Or(key, fmt.Sprint("user", time.Now().UnixNano()))
+		load.Do(func() jatah.Decision { return to[i%len(to)].Take(f.T.Context(), user, 1) })
+		time.Sleep(time.Until(began.Add(time.Duration(i+1) * interval)))
 	}
-	return n
+	return load.Flush()
 }
 
 // flood returns how many of 120 requests to each instance pass.
-func (f *fleet) flood(to []instance, key string) int { return f.send(to, key, 120*len(to), 0).admitted }
+func (f *fleet) flood(to []instance, key string) int {
+	return f.send(to, key, 120*len(to), 0).Allowed()
+}
 
 func perMinute(n int64) jatah.Limit { return jatah.Limit{Name: "api", Rate: jatah.PerMinute(n)} }

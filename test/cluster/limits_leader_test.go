@@ -2,7 +2,6 @@ package cluster_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -15,9 +14,8 @@ import (
 )
 
 func TestOnlyTheLeaderMakesAConditionalChange(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c, host := testnode.StartCluster(t, 3, testnode.Config{}), 1
+	simulate(t, func(t *testing.T) {
+		c, host := threeNodes(t), 1
 		if c.Node(1).Inspect().Info().Leader == "n1" {
 			host = 2
 		}
@@ -25,7 +23,7 @@ func TestOnlyTheLeaderMakesAConditionalChange(t *testing.T) {
 		_, err := follower.Topics().Call(t.Context(), follower.Name(), "jatah.swap", wire.Marshal(struct{}{}))
 		expect.ErrorSays(t, "a request to a follower", err, fanout.ErrBadResponse, "not the leader")
 
-		c.Net.Isolate(testnode.Addr(host))
+		c.Isolate(host)
 		time.Sleep(5 * time.Second)
 		err = follower.Registry().CompareAndPublish(t.Context(), "api", nil, new(spec.Spec(limittest.Hourly("api", 1))))
 		expect.ErrorSays(t, "a change without a leader", err, jatah.ErrNoAnswer, "knows of no leader")

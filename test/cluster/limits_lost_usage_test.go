@@ -19,8 +19,7 @@ func TestALossLastsUntilTheSlowestQuotaHasRefilled(t *testing.T) {
 	daily := jatah.Limit{Name: "daily", Rate: jatah.PerDay(100)}
 	// requestDaily takes under a daily quota that only the requests of the last peer name, from keys of some owners.
 	requestDaily := func(t *testing.T, peers []instance, owners ...instance) {
-		l, err := peers[4].With(jatah.Quota{Rate: daily.Rate})
-		expect.Is(t, "With", err, nil)
+		l := peers[4].withRate(t, daily.Rate)
 		for i := range 20 {
 			key := fmt.Sprint("customer", i)
 			owner := limittest.Peek(t, peers[4].Limiter, key).Owner
@@ -69,8 +68,7 @@ func TestALossLastsUntilTheSlowestQuotaHasRefilled(t *testing.T) {
 				}
 				time.Sleep(time.Minute)
 				expect.Equal(t, "lost partitions a minute later", lost().Partitions, want)
-				isLoss := func(f inspect.Finding) bool { return f.Check == "loss" && !f.Note }
-				expect.Equal(t, "a problem", slices.ContainsFunc(diagnosisAt(t, peers[0].node).Findings, isLoss), c.lasts)
+				expect.Equal(t, "a problem", len(problemsOf(t, peers[0].node, "loss")) > 0, c.lasts)
 			})
 		})
 	}

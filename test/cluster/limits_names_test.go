@@ -6,7 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -17,8 +16,7 @@ import (
 )
 
 func TestWorkInProgressOutlivesASlip(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100)},
 			{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2, TTL: 10 * time.Second}}
 		c, ctx := testnode.StartCluster(t, 3, testnode.Config{Limits: limits}), t.Context()
@@ -74,79 +72,67 @@ func TestASlipAdmitsNothingExtra(t *testing.T) {
 		{"with grants", jatah.Limit{Rate: jatah.PerSecond(20), Burst: 8}, 2, 5},
 		{"a quota", jatah.Limit{Rate: jatah.PerDay(100), Mode: jatah.Hybrid}, 0, 6},
 	}...) {
-		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				api, typo := c.limit, c.limit
-				api.Name, typo.Name = "api", "apii"
-				cfg := testnode.Config{Limits: []jatah.Limit{api}}
-				cluster := testnode.StartCluster(t, 3, cfg)
-				if c.from == 3 { // a limit of the servers would hide the slip
-					for _, server := range cluster.Nodes() {
-						limittest.SetLimits(t, server)
-					}
+		simulateCase(t, c.name, func(t *testing.T) {
+			api, typo := c.limit, c.limit
+			api.Name, typo.Name = "api", "apii"
+			cfg := testnode.Config{Limits: []jatah.Limit{api}}
+			cluster := testnode.StartCluster(t, 3, cfg)
+			if c.from == 3 { // a limit of the servers would hide the slip
+				for _, server := range cluster.Nodes() {
+					limittest.SetLimits(t, server)
 				}
-				instances := limittest.StartInstances(cluster, 3, cfg)
-				const lasts = 12 * time.Second
-				var allowed [3]atomic.Int64
-				var callers sync.WaitGroup
-				end := time.Now().Add(lasts)
-				for _, n := range instances {
-					l := limittest.Resolve(n, "api")
-					for key := range allowed {
-						callers.Go(func() {
-							for ; time.Now().Before(end); time.Sleep(40 * time.Millisecond) {
-								if l.Take(t.Context(), fmt.Sprint(key), 1).OK {
-									allowed[key].Add(1)
-								}
-							}
-						})
-					}
-				}
-				// The first slip comes before the keys run out.
-				for _, pause := range []time.Duration{450 * time.Millisecond, 1030 * time.Millisecond, 70 * time.Millisecond} {
-					time.Sleep(pause)
-					for _, l := range []jatah.Limit{typo, api} {
-						for _, n := range cluster.Nodes()[c.from:c.to] {
-							limittest.SetLimits(t, n, l)
-						}
-						if l.Name == typo.Name {
-							time.Sleep(2 * time.Second)
-						}
-					}
-				}
-				callers.Wait()
-				burst := limittest.Resolve(instances[0], "api").Limit().Burst
-				perSecond := float64(api.Rate.Count) / api.Rate.Per.Seconds()
-				most := burst + int64(perSecond*lasts.Seconds())
-				least := burst + int64(perSecond*3) // the last slip ended over four seconds ago
+			}
+			instances := cluster.Grow(3, testnode.Config{Limits: cfg.Limits, Servers: testnode.Addrs(3)})
+			const lasts = 12 * time.Second
+			var allowed [3]atomic.Int64
+			var callers sync.WaitGroup
+			end := time.Now().Add(lasts)
+			for _, l := range cluster.Route("api", instances...).Limiters {
 				for key := range allowed {
-					expect.InRange(t, "allowed", allowed[key].Load(), least, most)
+					callers.Go(func() {
+						for ; time.Now().Before(end); time.Sleep(40 * time.Millisecond) {
+							if l.Take(t.Context(), fmt.Sprint(key), 1).OK {
+								allowed[key].Add(1)
+							}
+						}
+					})
 				}
-			})
+			}
+			// The first slip comes before the keys run out.
+			for _, pause := range []time.Duration{450 * time.Millisecond, 1030 * time.Millisecond, 70 * time.Millisecond} {
+				time.Sleep(pause)
+				for _, l := range []jatah.Limit{typo, api} {
+					for _, n := range cluster.Nodes()[c.from:c.to] {
+						limittest.SetLimits(t, n, l)
+					}
+					if l.Name == typo.Name {
+						time.Sleep(2 * time.Second)
+					}
+				}
+			}
+			callers.Wait()
+			burst := cluster.Limiter(4, "api").Limit().Burst
+			perSecond := float64(api.Rate.Count) / api.Rate.Per.Seconds()
+			most := burst + int64(perSecond*lasts.Seconds())
+			least := burst + int64(perSecond*3) // the last slip ended over four seconds ago
+			for key := range allowed {
+				expect.InRange(t, "allowed", allowed[key].Load(), least, most)
+			}
 		})
 	}
 }
 
 // A flooded key has a cached denial when its limit goes. That ends with the limit, and the next flood gets a new one.
 func TestHotKeysAfterASlip(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		api := jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Mode: jatah.Strict}
-		cfg := testnode.Config{Limits: []jatah.Limit{api}}
-		c := testnode.StartCluster(t, 3, testnode.Config{}) // a limit of the servers would hide the slip
-		n := limittest.StartInstances(c, 1, cfg)[0]
-		l := limittest.Resolve(n, "api")
+		c := threeNodes(t) // a limit of the servers would hide the slip
+		n := c.Start(4, testnode.Config{Limits: []jatah.Limit{api}, Servers: testnode.Addrs(3)})
+		route := c.Route("api", 4)
 		for range 3 {
-			var allowed, local int
-			for range 100 {
-				if d := l.Take(t.Context(), "k", 1); d.OK {
-					allowed++
-				} else if d.Source == jatah.SourceLocal {
-					local++
-				}
-				time.Sleep(time.Millisecond)
-			}
-			expect.Equal(t, "allowed", allowed, 10)
+			calls := route.Send("k", 100, time.Millisecond)
+			local := calls.Count(func(d testnode.Call) bool { return !d.OK && d.Source == jatah.SourceLocal })
+			expect.Equal(t, "allowed", calls.Allowed(), 10)
 			expect.InRange(t, "local denials", local, 80, 90)
 
 			api.Rate.Count += 10
@@ -159,12 +145,11 @@ func TestHotKeysAfterASlip(t *testing.T) {
 
 // What the fallback has admitted reaches the owner, even if the fault ends while the limit is undefined.
 func TestASlipKeepsTheBacklog(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		cfg := testnode.Config{Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100)}}}
-		c := testnode.StartCluster(t, 3, testnode.Config{}) // a limit of the servers would hide the slip
-		n := limittest.StartInstances(c, 1, cfg)[0]
-		c.Net.Isolate(testnode.Addr(4))
+	simulate(t, func(t *testing.T) {
+		cfg := testnode.Config{Limits: []jatah.Limit{dailyOf("api", 100)}, Servers: testnode.Addrs(3)}
+		c := threeNodes(t) // a limit of the servers would hide the slip
+		n := c.Start(4, cfg)
+		c.Isolate(4)
 		limittest.WantOK(t, "a take by the fallback", limittest.Resolve(n, "api").Take(t.Context(), "k", 10))
 		limittest.SetLimits(t, n)
 		c.Net.Heal()

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -79,10 +78,7 @@ func TestAnInstanceInTheMinorityStatesTheEnforcedQuota(t *testing.T) {
 		minority := f.deploy(1, next...)[0].node
 		for name, c := range cases {
 			under := func(n *jatah.Node) *jatah.Limiter {
-				l, _ := n.Lookup(name)
-				l, err := l.Plan(c.plan)
-				expect.Is(t, "Plan", err, nil)
-				return l
+				return limittest.Plan(t, limittest.Resolve(n, name), c.plan)
 			}
 			l := under(minority)
 			var got http.Header
@@ -194,7 +190,7 @@ func TestTheFallbackStatesItsOwnQuota(t *testing.T) {
 func TestOneReplicaDoesNotRaiseTheLimit(t *testing.T) {
 	withFleet(t, testnode.Config{}, func(t *testing.T, f *fleet) {
 		app := append(f.deploy(2, perTenSeconds(30)), f.deploy(1, perTenSeconds(300))...)
-		expect.InRange(t, "admitted in 3 s", f.send(app, "abuser", 600, 5*time.Millisecond).admitted, 30, 40)
+		expect.InRange(t, "admitted in 3 s", f.send(app, "abuser", 600, 5*time.Millisecond).Allowed(), 30, 40)
 	})
 }
 
@@ -206,14 +202,7 @@ func TestABurstAtACanaryNeedsNoFallback(t *testing.T) {
 		canary, err := peers[2].node.Redefine(perMinute(300))
 		expect.Is(t, "Redefine", err, nil)
 		time.Sleep(time.Second)
-		var all sync.WaitGroup
-		for i := range 2000 {
-			all.Go(func() {
-				if d := canary.Take(t.Context(), fmt.Sprint(i), 1); !d.OK || limittest.IsFallback(d.Source) {
-					t.Errorf("take %d: %v, from %v", i, d, d.Source)
-				}
-			})
-		}
-		all.Wait()
+		calls := testnode.RouteTo(t, canary).Spray("%d", 2000, 0)
+		expect.Equal(t, "denied, or decided by the fallback", calls.Denied()+calls.ByFallback(), 0)
 	})
 }

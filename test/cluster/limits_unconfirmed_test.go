@@ -39,32 +39,27 @@ func TestAChangeFailsOnlyIfNoServerHasIt(t *testing.T) {
 		{"no quorum", 4, []int{2, 3}, 15 * time.Second, nil},
 		{"at an isolated server", 1, []int{1}, 0, nil},
 	}...) {
-		t.Run(tc.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := testnode.StartFleet(t, scale.FirstSeed(), 3, 2, confirmedLimits)
-				for _, host := range tc.isolated {
-					c.Net.Isolate(testnode.Addr(host))
-				}
-				time.Sleep(tc.since)
-				node, begin := c.Node(tc.at), time.Now()
-				expect.Is(t, "SetOverride", node.SetOverride(t.Context(), "api", blockEve), tc.want)
-				expect.InRange(t, "its duration", time.Since(begin), 0, time.Second)
-				expect.Equal(t, "a server has the block", len(c.Node(1).Overrides("api")) == 1, tc.want == nil)
-				expect.Equal(t, "blocked here", limittest.Resolve(node, "api").Take(t.Context(), "eve", 1).Blocked, true)
-				c.Net.Heal()
-				time.Sleep(8 * time.Second)
-				for _, n := range c.Nodes() {
-					expect.Equal(t, "blocks after the fault", len(n.Overrides("api")), 1)
-				}
-			})
+		simulateCase(t, tc.name, func(t *testing.T) {
+			c := testnode.StartFleet(t, scale.FirstSeed(), 3, 2, confirmedLimits)
+			c.Isolate(tc.isolated...)
+			time.Sleep(tc.since)
+			node, begin := c.Node(tc.at), time.Now()
+			expect.Is(t, "SetOverride", node.SetOverride(t.Context(), "api", blockEve), tc.want)
+			expect.InRange(t, "its duration", time.Since(begin), 0, time.Second)
+			expect.Equal(t, "a server has the block", len(c.Node(1).Overrides("api")) == 1, tc.want == nil)
+			expect.Equal(t, "blocked here", limittest.Resolve(node, "api").Take(t.Context(), "eve", 1).Blocked, true)
+			c.Net.Heal()
+			time.Sleep(8 * time.Second)
+			for _, n := range c.Nodes() {
+				expect.Equal(t, "blocks after the fault", len(n.Overrides("api")), 1)
+			}
 		})
 	}
 }
 
 func TestAJobWithAWrongAddressCannotChangeAnything(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		job := testnode.NewCluster(t, 1).Open(1, testnode.Config{Servers: []string{testnode.Addr(99)}})
+	simulate(t, func(t *testing.T) {
+		job := testnode.NewCluster(t, 1).Open(1, testnode.Config{Servers: testnode.AddrsOf(99)})
 		_, err := job.Define(confirmedLimits[0])
 		expect.Is(t, "Define", err, nil)
 		expect.Is(t, "RemoveOverride", job.RemoveOverride(t.Context(), "api", blockEve), jatah.ErrNoAnswer)
@@ -85,10 +80,10 @@ func TestARemovalCanBeRetriedUntilAServerHasIt(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := testnode.StartFleet(t, scale.FirstSeed(), 1, 1, confirmedLimits)
 			if missed {
-				c.Net.Isolate(testnode.Addr(2))
+				c.Isolate(2)
 			}
 			limittest.SetOverride(t, c.Node(1), "api", blockEve)
-			c.Net.Isolate(testnode.Addr(2))
+			c.Isolate(2)
 			time.AfterFunc(5*time.Second, c.Net.Heal)
 			err := jatah.ErrNoAnswer
 			for try := 0; try < 200 && errors.Is(err, jatah.ErrNoAnswer); try++ {
@@ -102,10 +97,9 @@ func TestARemovalCanBeRetriedUntilAServerHasIt(t *testing.T) {
 }
 
 func TestASilentMemberDelaysNothingThatANodeKnowsItself(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		c := testnode.StartFleet(t, scale.FirstSeed(), 3, 1, confirmedLimits)
-		c.Net.Isolate(testnode.Addr(3))
+		c.Isolate(3)
 		server, began := testnode.Internal(c.Node(1)).Inspect(), time.Now()
 		blocks := []spec.Override{{Prefix: "eve", Block: true}}
 		server.ClusterInfo(t.Context())
@@ -118,10 +112,9 @@ func TestASilentMemberDelaysNothingThatANodeKnowsItself(t *testing.T) {
 }
 
 func TestAForgetThatHasFailedIsNotConfirmed(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		c := testnode.StartFleet(t, scale.FirstSeed(), 1, 1, confirmedLimits)
-		c.Net.Isolate(testnode.Addr(2))
+		c.Isolate(2)
 		node := testnode.Internal(c.Node(2))
 		_, err := node.Topics().Call(t.Context(), node.Name(), "jatah.forget", wire.Marshal(struct{ Name string }{"n9"}))
 		expect.ErrorSays(t, "the request", err, fanout.ErrBadResponse, "no server has confirmed")

@@ -17,18 +17,16 @@ import (
 
 // inEachTopology runs a test on the three replicas of a service. Alone, all three are the same node.
 func inEachTopology(t *testing.T, limit jatah.Limit, test func(t *testing.T, replicas []instance)) {
-	t.Run("alone", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			node, l := limittest.StartAlone(t, limit)
-			only := instance{Limiter: l, node: node}
-			test(t, []instance{only, only, only})
-		})
+	simulateCase(t, "alone", func(t *testing.T) {
+		node, l := limittest.StartAlone(t, limit)
+		only := instance{Limiter: l, node: node}
+		test(t, []instance{only, only, only})
 	})
 	t.Run("peers", func(t *testing.T) {
 		scale.SkipIfShort(t)
 		synctest.Test(t, func(t *testing.T) {
 			var peers []instance
-			for _, node := range testnode.StartCluster(t, 3, testnode.Config{}).Nodes() {
+			for _, node := range threeNodes(t).Nodes() {
 				peers = append(peers, instance{Limiter: mustDefine(t, node, limit), node: node})
 			}
 			test(t, peers)
@@ -86,9 +84,7 @@ func TestSwitchingBackEachHourGivesNoFreshQuota(t *testing.T) {
 			passed += limittest.Drain(large, "acme") + limittest.Drain(small, "acme")
 			time.Sleep(time.Hour)
 		}
-		if passed > 3000 {
-			t.Errorf("%d requests pass in two days, want at most the 3000 of the large quota", passed)
-		}
+		expect.InRange(t, "requests in two days, beside the large quota", passed, 0, 3000)
 	})
 }
 
@@ -131,21 +127,8 @@ func TestIdleTimeAfterAnOverrideRefillsTheKey(t *testing.T) {
 
 func TestANewOwnerKnowsWhenAnOverrideEnded(t *testing.T) {
 	for name, move := range map[string]func(f *fleet){
-		"crash": func(f *fleet) {
-			owner := limittest.OwnerOf(f.Node(1), "api", "ada")
-			for i, server := range f.servers() {
-				if server.Name() == owner {
-					<-f.Crash(i + 1)
-				}
-			}
-		},
-		"rolling restart": func(f *fleet) {
-			for host := 1; host <= 3; host++ {
-				expect.Is(f.t, "Close", f.Node(host).Close(), nil)
-				testnode.WaitReady(f.t, f.Restart(host))
-				time.Sleep(3 * time.Second)
-			}
-		},
+		"crash":           func(f *fleet) { f.Kill(ownerOf(f.Cluster, "api", "ada")) },
+		"rolling restart": func(f *fleet) { f.RollingRestart(3*time.Second, 1, 2, 3) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFleet(t, testnode.Config{}, func(t *testing.T, f *fleet) {
@@ -215,17 +198,13 @@ func TestALargeChargeInAnOutageCountsInFull(t *testing.T) {
 func TestUsageCountsWhileAReplicaHasTheOldQuota(t *testing.T) {
 	for stale := range 3 {
 		inEachTopology(t, budgetUnder(jatah.FixedWindow), func(t *testing.T, replicas []instance) {
-			var passed int64
-			for turn := range 3000 {
+			passed := int64(testnode.Send(3000, 5*time.Millisecond, func(turn int) jatah.Decision {
 				count := int64(50_000)
 				if turn%3 == stale {
 					count = 100
 				}
-				if withMonthly(t, replicas[turn%3].Limiter, count).Take(t.Context(), "acme", 1).OK {
-					passed++
-				}
-				time.Sleep(5 * time.Millisecond)
-			}
+				return withMonthly(t, replicas[turn%3].Limiter, count).Take(t.Context(), "acme", 1)
+			}).Allowed())
 			time.Sleep(time.Second)
 			limittest.WantLeft(t, withMonthly(t, replicas[0].Limiter, 50_000), "acme", 50_000-passed)
 		})

@@ -31,25 +31,22 @@ func TestADeploymentBehindOneAddressKeepsUsage(t *testing.T) {
 				startBehind(c, b, host)
 				b.Add(host) // only now, so that the first peers are one cluster
 			}
-			expect.Equal(t, "new users that pass", passingUsers(t, c.Nodes(), 10), releaseUsers)
+			expect.Equal(t, "new users that pass", passingUsers(c, 10), releaseUsers)
 			for old := 1; old <= 3; old++ {
 				b.Add(old + 3)
 				startBehind(c, b, old+3)
 				time.Sleep(5 * time.Second)
-				_ = c.Node(old).Close()
-				c.Crash(old)
+				c.Stop(old)
 				b.Remove(old)
 			}
-			expect.Equal(t, fmt.Sprint("spent users that pass with seed ", seed), passingUsers(t, c.Nodes(), 1), 0)
+			expect.Equal(t, fmt.Sprint("spent users that pass with seed ", seed), passingUsers(c, 1), 0)
 		})
 	}
 }
 
 // Each host has its own rules for a Kubernetes Service, which may list only the local pod for some seconds.
 func TestPeersMeetIfTheirBalancersLearnOfEachOtherLate(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := testnode.NewCluster(t, scale.FirstSeed())
+	withNetwork(t, func(t *testing.T, c *testnode.Cluster) {
 		c.SetConditions(checked.LAN)
 		for host := 1; host <= 2; host++ {
 			b := c.NewBalancer(uint64(host), false)
@@ -58,7 +55,7 @@ func TestPeersMeetIfTheirBalancersLearnOfEachOtherLate(t *testing.T) {
 			time.AfterFunc(5*time.Second, func() { b.Add(1, 2) })
 		}
 		time.Sleep(20 * time.Second)
-		expect.Equal(t, "new users that pass at n1", passingUsers(t, c.Nodes()[:1], 10), releaseUsers)
-		expect.Equal(t, "spent users that pass at n2", passingUsers(t, c.Nodes()[1:], 1), 0)
+		expect.Equal(t, "new users that pass at n1", passingUsers(c, 10, 1), releaseUsers)
+		expect.Equal(t, "spent users that pass at n2", passingUsers(c, 1, 2), 0)
 	})
 }

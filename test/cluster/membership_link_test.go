@@ -2,12 +2,12 @@ package cluster_test
 
 import (
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/test/kit/checked"
+	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testnode"
@@ -87,9 +87,7 @@ func (f linkFault) run(cc *checked.Cluster, lasts time.Duration) {
 	time.Sleep(8 * time.Second) // the relay is out of use
 	useEverywhere(cc, "healed")
 	for _, h := range cc.Up() {
-		if got := epochAt(h); got != epoch {
-			cc.Problem("%s has epoch %d, and had %d ten seconds after the failure", h.Name, got, epoch)
-		}
+		expect.Equal(cc.T, "the epoch of "+h.Name+", beside that ten seconds after the failure", epochAt(h), epoch)
 	}
 
 	// The usage during a second failure must reach the backups, or it is lost with its owner.
@@ -154,21 +152,15 @@ const keysPerHost = 10
 // useEverywhere makes two takes for each key at each node, which the owner must allow. The second take waits for the
 // backup. It returns the usage of each key.
 func useEverywhere(cc *checked.Cluster, prefix string) int64 {
-	var all sync.WaitGroup
-	for _, h := range cc.Up() {
-		for i := range keysPerHost * len(cc.Hosts) {
-			all.Go(func() {
-				key := fmt.Sprint(prefix, i)
-				d := limittest.Resolve(h.Node(), "strict").Take(cc.T.Context(), key, 1)
-				if !d.OK || d.Source == jatah.SourceFallback {
-					cc.Problem("%s takes %s: %+v", h.Name, key, d)
-				}
-				if d := limittest.Resolve(h.Node(), "budget").Take(cc.T.Context(), key, 1); !d.OK {
-					cc.Problem("%s takes %s of the budget: got %v, want allowed", h.Name, key, d)
-				}
-			})
+	up, keys := cc.Up(), keysPerHost*len(cc.Hosts)
+	testnode.Concurrently(len(up)*keys, func(i int) {
+		h, key := up[i/keys], fmt.Sprint(prefix, i%keys)
+		if d := cc.Nodes.Take(h.Number, "strict", key, 1); !d.OK || d.Source == jatah.SourceFallback {
+			cc.Problem("%s takes %s: %+v", h.Name, key, d)
 		}
-	}
-	all.Wait()
+		if d := cc.Nodes.Take(h.Number, "budget", key, 1); !d.OK {
+			cc.Problem("%s takes %s of the budget: got %v, want allowed", h.Name, key, d)
+		}
+	})
 	return int64(len(cc.Up()))
 }

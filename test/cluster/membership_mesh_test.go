@@ -6,7 +6,6 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -24,11 +23,10 @@ import (
 type meshed struct {
 	memberlist.Transport
 	accepted chan net.Conn
-	noUDP    bool
 }
 
-func inMesh(ctx context.Context, t memberlist.Transport, noUDP bool) meshed {
-	m := meshed{t, make(chan net.Conn, 1000), noUDP}
+func inMesh(ctx context.Context, t memberlist.Transport) meshed {
+	m := meshed{t, make(chan net.Conn, 1000)}
 	go func() {
 		for {
 			select {
@@ -43,13 +41,6 @@ func inMesh(ctx context.Context, t memberlist.Transport, noUDP bool) meshed {
 }
 
 func (m meshed) StreamCh() <-chan net.Conn { return m.accepted }
-
-func (m meshed) WriteTo(b []byte, to string) (time.Time, error) {
-	if m.noUDP {
-		return time.Now(), nil
-	}
-	return m.Transport.WriteTo(b, to)
-}
 
 type inspectedConn struct {
 	net.Conn
@@ -71,28 +62,31 @@ func TestAClusterFormsBehindAProxyThatWaitsForFiveBytes(t *testing.T) {
 		instances int
 		noUDP     bool
 	}{"instances": {instances: 2}, "peers without UDP": {noUDP: true}} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := testnode.NewCluster(t, scale.FirstSeed())
-				c.SetConditions(checked.LAN)
-				var starts sync.WaitGroup
-				for i := 1; i <= 3+layout.instances; i++ {
-					cfg := testnode.Config{Join: testnode.Addrs(3), Secret: limittest.Secret('a'),
-						Limits:    []jatah.Limit{limittest.Hourly("api", 30)},
-						Transport: inMesh(t.Context(), testnode.Transport(t, c.Net, testnode.Addr(i)), layout.noUDP)}
-					if i > 3 {
-						cfg.Join, cfg.Servers = nil, cfg.Join
-					}
-					starts.Go(func() {
-						_, err := c.TryEmbed(i, cfg)
-						expect.Is(t, "Start", err, nil)
-					})
-					time.Sleep(37 * time.Millisecond)
+		simulateCase(t, name, func(t *testing.T) {
+			c := testnode.NewCluster(t, scale.FirstSeed())
+			c.SetConditions(checked.LAN)
+			var rules testnode.Rules
+			if layout.noUDP {
+				rules.DropsUDP = dropsAllUDP
+			}
+			firewall := c.NewFirewall(rules)
+			var starts sync.WaitGroup
+			for i := 1; i <= 3+layout.instances; i++ {
+				cfg := testnode.Config{Join: testnode.Addrs(3), Secret: limittest.Secret('a'),
+					Limits:    []jatah.Limit{limittest.Hourly("api", 30)},
+					Transport: inMesh(t.Context(), firewall.Guard(testnode.Transport(t, c.Net, testnode.Addr(i))))}
+				if i > 3 {
+					cfg.Join, cfg.Servers = nil, cfg.Join
 				}
-				starts.Wait()
-				time.Sleep(4 * time.Second)
-				wantOneLimit(t, "api", 30, c.Nodes()...)
-			})
+				starts.Go(func() {
+					_, err := c.TryEmbed(i, cfg)
+					expect.Is(t, "Start", err, nil)
+				})
+				time.Sleep(37 * time.Millisecond)
+			}
+			starts.Wait()
+			time.Sleep(4 * time.Second)
+			wantOneLimit(c, "api", 30)
 		})
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
@@ -20,9 +19,7 @@ const oneDay = 24 * time.Hour
 // skewedPeers is a cluster whose peers each have a wall clock of their own.
 type skewedPeers struct {
 	*testnode.Cluster
-	t      *testing.T
 	limits []jatah.Limit
-	last   int // the host that was started last
 }
 
 type skewedPeer struct {
@@ -36,31 +33,28 @@ func withSkewedPeers(t *testing.T, at time.Duration, limits []jatah.Limit, story
 	scale.SkipIfSmall(t)
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(at)
-		c := &skewedPeers{Cluster: testnode.NewCluster(t, scale.FirstSeed()), t: t, limits: limits}
-		c.SetConditions(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
+		c := &skewedPeers{testnode.NewCluster(t, scale.FirstSeed()), limits}
+		c.SetDelay(250*time.Microsecond, 500*time.Microsecond)
 		story(t, c)
 	})
 }
 
 // start starts a peer whose clock is ahead by some time. It joins the peer that was started last.
 func (c *skewedPeers) start(ahead time.Duration) skewedPeer {
-	step := wallclock.Replace(c.t)
+	step := wallclock.Replace(c.T)
 	step(ahead)
-	cfg := testnode.Config{Limits: c.limits}
-	if c.last > 0 {
-		cfg.Join = []string{testnode.Addr(c.last)}
+	cfg, host := testnode.Config{Limits: c.limits}, c.NewHosts(1)[0]
+	if host > 1 {
+		cfg.Join = testnode.AddrsOf(host - 1)
 	}
-	c.last++
-	p := skewedPeer{c.Start(c.last, cfg), c.last, step}
+	p := skewedPeer{c.Start(host, cfg), host, step}
 	time.Sleep(time.Second)
 	return p
 }
 
 // replace moves all keys from the only peer to a new one.
-func (c *skewedPeers) replace(old skewedPeer, ahead time.Duration) skewedPeer {
-	next := c.start(ahead)
-	expect.Is(c.t, "Close", old.Close(), nil)
-	time.Sleep(time.Second)
+func (c *skewedPeers) replace(old skewedPeer, ahead time.Duration) (next skewedPeer) {
+	c.Deploy(testnode.Rollout{Old: []int{old.host}, Start: func([]int) { next = c.start(ahead) }, Pause: time.Second})
 	return next
 }
 
@@ -183,7 +177,7 @@ func TestABacklogCountsAtAnOwnerWithAnotherClock(t *testing.T) {
 			withSkewedPeers(t, earlyInEachWindow, limits, func(t *testing.T, c *skewedPeers) {
 				first, _, isolated := c.start(0), c.start(0), c.start(ahead)
 				time.Sleep(3 * time.Second)
-				c.Net.Isolate(testnode.Addr(isolated.host))
+				c.Isolate(isolated.host)
 				time.Sleep(3 * time.Second)
 				passed := passedByLimit{}
 				passed.take(t, isolated.Node, limits, 2)

@@ -7,7 +7,6 @@ import (
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -55,36 +54,34 @@ func TestOpenStreamsCountAgainAfterAnOutage(t *testing.T) {
 		"no permit is free":     {servers: 3, instances: 2, replaced: true},
 		"none is free, on wait": {servers: 3, instances: 2, fallback: jatah.FallbackWait, replaced: true},
 	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				limit := jatah.Limit{Name: "streams", Algorithm: jatah.Concurrency, Max: 3, TTL: ttl,
-					Fallback: tc.fallback}
-				c := testnode.StartFleet(t, scale.FirstSeed(), tc.servers, tc.instances, []jatah.Limit{limit})
-				last := tc.servers + tc.instances
-				cutOff, other := c.Node(last), c.Node(last-1)
-				var s streams
-				first, closeFirst := context.WithCancel(t.Context())
-				second, closeSecond := context.WithCancel(t.Context())
-				s.connect(first, cutOff)
-				c.Net.Isolate(testnode.Addr(last))
-				time.Sleep(ttl + 5*time.Second)
-				if tc.replaced {
-					s.connect(second, other)
-					expect.Equal(t, "open during the outage", s.open.Load(), 60)
-				}
-				c.Net.Reconnect(testnode.Addr(last))
-				time.Sleep(ttl)
-				closeSecond()
-				time.Sleep(time.Second)
-				s.connect(t.Context(), other)
-				expect.Equal(t, "open after the outage", s.open.Load(), 30)
+		simulateCase(t, name, func(t *testing.T) {
+			limit := jatah.Limit{Name: "streams", Algorithm: jatah.Concurrency, Max: 3, TTL: ttl,
+				Fallback: tc.fallback}
+			c := testnode.StartFleet(t, scale.FirstSeed(), tc.servers, tc.instances, []jatah.Limit{limit})
+			last := tc.servers + tc.instances
+			cutOff, other := c.Node(last), c.Node(last-1)
+			var s streams
+			first, closeFirst := context.WithCancel(t.Context())
+			second, closeSecond := context.WithCancel(t.Context())
+			s.connect(first, cutOff)
+			c.Isolate(last)
+			time.Sleep(ttl + 5*time.Second)
+			if tc.replaced {
+				s.connect(second, other)
+				expect.Equal(t, "open during the outage", s.open.Load(), 60)
+			}
+			c.Net.Reconnect(testnode.Addr(last))
+			time.Sleep(ttl)
+			closeSecond()
+			time.Sleep(time.Second)
+			s.connect(t.Context(), other)
+			expect.Equal(t, "open after the outage", s.open.Load(), 30)
 
-				closeFirst()
-				time.Sleep(ttl / 2) // long enough for a renewal, and too short for a leaked permit to expire
-				expect.Equal(t, "open after the first streams have ended", s.open.Load(), 0)
-				s.connect(t.Context(), other)
-				expect.Equal(t, "opened in their place", s.open.Load(), 30)
-			})
+			closeFirst()
+			time.Sleep(ttl / 2) // long enough for a renewal, and too short for a leaked permit to expire
+			expect.Equal(t, "open after the first streams have ended", s.open.Load(), 0)
+			s.connect(t.Context(), other)
+			expect.Equal(t, "opened in their place", s.open.Load(), 30)
 		})
 	}
 }

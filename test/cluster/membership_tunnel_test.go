@@ -4,7 +4,6 @@ package cluster_test
 
 import (
 	"fmt"
-	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,33 +12,27 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/memberlist"
-
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/test/kit/checked"
 	"github.com/jatah-io/jatah/test/kit/envelope"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/substr"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 // udpRule reports whether a firewall drops a datagram.
-type udpRule func(from, to string, size int) bool
+type udpRule = func(from, to string, packet []byte) bool
 
-func dropsNoUDP(string, string, int) bool      { return false }
-func dropsAllUDP(string, string, int) bool     { return true }
-func dropsLargeUDP(_, _ string, size int) bool { return size > 1280-48 }
+func dropsNoUDP(string, string, []byte) bool        { return false }
+func dropsAllUDP(string, string, []byte) bool       { return true }
+func dropsLargeUDP(_, _ string, packet []byte) bool { return len(packet) > 1280-48 }
 
 // walled is three peers behind a firewall.
 type walled struct {
 	*testnode.Cluster
-	t    *testing.T
-	rule atomic.Pointer[udpRule]
-
-	refuses atomic.Bool // TCP passes through a proxy, which is down
-	mu      sync.Mutex
-	conns   []net.Conn
+	firewall *testnode.Firewall
 }
 
 // walledKeys is enough for each node to own some.
@@ -47,110 +40,54 @@ const walledKeys = 15
 
 func behindFirewall(t *testing.T, rule udpRule, f func(w *walled)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &walled{Cluster: testnode.NewCluster(t, scale.FirstSeed()), t: t}
-		w.SetConditions(checked.LAN)
-		w.drop(rule)
+		c := testnode.NewCluster(t, scale.FirstSeed())
+		c.SetConditions(checked.LAN)
+		w := &walled{c, c.NewFirewall(testnode.Rules{DropsUDP: rule})}
 		w.start(1, 2, 3)
 		f(w)
 	})
 }
 
-func (w *walled) drop(rule udpRule) { w.rule.Store(&rule) }
-
-type walledTransport struct {
-	memberlist.Transport
-	w    *walled
-	addr string
-}
-
-func (t walledTransport) WriteTo(b []byte, to string) (time.Time, error) {
-	if (*t.w.rule.Load())(t.addr, to, len(b)) {
-		return time.Now(), nil
-	}
-	return t.Transport.WriteTo(b, to)
-}
-
-func (t walledTransport) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
-	if t.w.refuses.Load() {
-		return nil, syscall.ECONNREFUSED
-	}
-	conn, err := t.Transport.DialTimeout(to, timeout)
-	if err == nil {
-		t.w.mu.Lock()
-		defer t.w.mu.Unlock()
-		t.w.conns = append(t.w.conns, conn)
-	}
-	return conn, err
-}
-
-// stopProxy closes all connections, and refuses new ones.
-func (w *walled) stopProxy() {
-	w.refuses.Store(true)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, conn := range w.conns {
-		_ = conn.Close()
-	}
-}
+func (w *walled) drop(rule udpRule) { w.firewall.Set(testnode.Rules{DropsUDP: rule}) }
 
 // start starts the nodes of some hosts at once. They must be ready within 5 s.
 func (w *walled) start(hosts ...int) {
-	w.t.Helper()
+	w.T.Helper()
 	began := time.Now()
-	var starts sync.WaitGroup
-	for _, i := range hosts {
-		cfg := testnode.Config{
-			Join: testnode.Addrs(3), Secret: []byte("0123456789abcdef"),
-			Limits:    []jatah.Limit{{Name: "api", Rate: jatah.PerDay(12)}, {Name: "big", Rate: jatah.PerDay(1000)}},
-			Transport: walledTransport{testnode.Transport(w.t, w.Net, testnode.Addr(i)), w, testnode.Addr(i)},
-		}
-		starts.Go(func() {
-			_, err := w.TryEmbed(i, cfg)
-			expect.Is(w.t, "Start", err, nil)
-		})
-	}
-	starts.Wait()
+	cfg := testnode.Config{Join: testnode.Addrs(3), Secret: []byte("0123456789abcdef"),
+		Limits: []jatah.Limit{dailyOf("api", 12), dailyOf("big", 1000)}}
+	testnode.Concurrently(len(hosts), func(i int) {
+		_, err := w.TryEmbed(hosts[i], cfg)
+		expect.Is(w.T, "Start", err, nil)
+	})
 	for _, node := range w.Nodes() {
 		for ; node.Ready() != nil; time.Sleep(10 * time.Millisecond) {
 			if time.Since(began) > 5*time.Second {
-				w.t.Fatalf("%s after 5 s: %v", node.Name(), node.Ready())
+				w.T.Fatalf("%s after 5 s: %v", node.Name(), node.Ready())
 			}
 		}
 	}
-}
-
-func (w *walled) take(node *jatah.Node, limit, prefix string, key int) jatah.Decision {
-	l, _ := node.Lookup(limit)
-	return l.Take(w.t.Context(), fmt.Sprint(prefix, key), 1)
 }
 
 // admits takes so many tokens of each key at each node, and checks how many pass for each key. No take may need the
 // fallback, whose shares would add up to the limit even without a cluster.
 func (w *walled) admits(prefix string, each, want int) {
-	w.t.Helper()
+	w.T.Helper()
 	for key := range walledKeys {
-		passed := 0
-		for range each {
-			for _, node := range w.Nodes() {
-				d := w.take(node, "api", prefix, key)
-				if d.Err != nil || (d.Source != jatah.SourceLocal && d.Source != jatah.SourceOwner) {
-					w.t.Fatalf("%s has decided for %.20s%d without the owner: %+v", node.Name(), prefix, key, d)
-				}
-				if d.OK {
-					passed++
-				}
-			}
+		calls := w.Route("api").Send(fmt.Sprint(prefix, key), each*len(w.Hosts()), 0)
+		if calls.Failed()+calls.ByFallback() > 0 {
+			w.T.Fatalf("%.20s%d was decided without the owner: %+v", prefix, key, calls)
 		}
-		expect.Equal(w.t, fmt.Sprintf("admitted takes of %.20s%d", prefix, key), passed, want)
+		expect.Equal(w.T, fmt.Sprintf("admitted takes of %.20s%d", prefix, key), calls.Allowed(), want)
 	}
 }
 
 // tunnels returns the doctor's notes about tunnels. It must find no problem.
 func (w *walled) tunnels() (notes string) {
-	w.t.Helper()
-	for _, f := range diagnosisAt(w.t, w.Nodes()[0]).Findings {
+	w.T.Helper()
+	for _, f := range diagnosisAt(w.T.(*testing.T), w.Nodes()[0]).Findings {
 		if !f.Note {
-			w.t.Errorf("the doctor finds a problem: %+v", f)
+			w.T.Errorf("the doctor finds a problem: %+v", f)
 		} else if f.Check == "tunnels" {
 			notes += f.Problem
 		}
@@ -170,9 +107,9 @@ func TestPeersShareALimitWhereverTCPWorks(t *testing.T) {
 	for _, c := range scale.Rows(1,
 		row{"no UDP", dropsAllUDP, all},
 		row{"an MTU of 1280", dropsLargeUDP, all},
-		row{"nothing into n2", func(_, to string, _ int) bool { return to == n2 },
+		row{"nothing into n2", func(_, to string, _ []byte) bool { return to == n2 },
 			"n1 ... reach n2, ... n2 ... reach n1 and n3, ... n3 ... reach n2,"},
-		row{"one link, one way", func(from, to string, _ int) bool { return from == n1 && to == n3 },
+		row{"one link, one way", func(from, to string, _ []byte) bool { return from == n1 && to == n3 },
 			"n1 ... reach n3, ... n3 ... reach n1,"},
 	) {
 		t.Run(c.name, func(t *testing.T) {
@@ -183,7 +120,7 @@ func TestPeersShareALimitWhereverTCPWorks(t *testing.T) {
 				w.admits("later", 5, 12)
 				w.admits("first", 1, 0)
 				if notes := w.tunnels(); !substr.InOrder(notes, c.notes) {
-					w.t.Errorf("the doctor notes %q, want %q", notes, c.notes)
+					w.T.Errorf("the doctor notes %q, want %q", notes, c.notes)
 				}
 			})
 		})
@@ -196,8 +133,7 @@ func TestCountsSurviveARollingRestartWithoutUDP(t *testing.T) {
 	behindFirewall(t, dropsAllUDP, func(w *walled) {
 		w.admits("k", 2, 6)
 		for i := 1; i <= 3; i++ {
-			expect.Is(w.t, "Close", w.Node(i).Close(), nil)
-			<-w.Crash(i)
+			w.Stop(i)
 			w.start(i)
 		}
 		w.admits("k", 3, 6)
@@ -213,7 +149,7 @@ func TestCountsSurviveACrashWithoutUDP(t *testing.T) {
 		behindFirewall(t, rule, func(w *walled) {
 			w.admits(long, 2, 6)
 			time.Sleep(time.Second)
-			<-w.Crash(victim)
+			w.Kill(victim)
 			time.Sleep(checked.FailoverTime + time.Second)
 			w.admits(long, 4, 6)
 			w.start(victim)
@@ -230,16 +166,18 @@ func TestAProxyThatRestartsSplitsNoCluster(t *testing.T) {
 	behindFirewall(t, dropsAllUDP, func(w *walled) {
 		w.admits("k", 2, 6)
 		time.Sleep(time.Second)
-		w.stopProxy()
+		refuse := func(string, string) error { return syscall.ECONNREFUSED }
+		w.firewall.Set(testnode.Rules{DropsUDP: dropsAllUDP, FailsDial: refuse}) // TCP passes through the proxy
+		w.firewall.CloseStreams()
 		for range 50 {
 			time.Sleep(100 * time.Millisecond)
 			for _, node := range w.Nodes() {
 				if k := node.Inspect().Info().K; k != 3 {
-					w.t.Fatalf("%s counts %d members, want 3", node.Name(), k)
+					w.T.Fatalf("%s counts %d members, want 3", node.Name(), k)
 				}
 			}
 		}
-		w.refuses.Store(false)
+		w.drop(dropsAllUDP)
 		time.Sleep(5 * time.Second)
 		w.admits("k", 3, 6)
 	})
@@ -253,10 +191,10 @@ func TestUDPBreaksAndHealsUnderLoad(t *testing.T) {
 		var passed [walledKeys]atomic.Int64
 		var done atomic.Bool
 		var users sync.WaitGroup
-		for _, node := range w.Nodes() {
+		for _, host := range w.Hosts() {
 			users.Go(func() {
 				for i := 0; !done.Load(); i++ {
-					if w.take(node, "big", "k", i%walledKeys).OK {
+					if w.Take(host, "big", fmt.Sprint("k", i%walledKeys), 1).OK {
 						passed[i%walledKeys].Add(1)
 					}
 					time.Sleep(20 * time.Millisecond)
@@ -273,15 +211,12 @@ func TestUDPBreaksAndHealsUnderLoad(t *testing.T) {
 			w.drop(dropsNoUDP)
 			w.admits(round+"healing", 5, 12)
 			time.Sleep(10 * time.Second)
-			expect.Equal(w.t, "notes about tunnels", w.tunnels(), "")
+			expect.Equal(w.T, "notes about tunnels", w.tunnels(), "")
 		}
 		done.Store(true)
 		time.Sleep(time.Second)
-		big, _ := w.Node(1).Lookup("big")
 		for key := range passed {
-			state, err := big.Peek(w.t.Context(), fmt.Sprint("k", key))
-			expect.Is(w.t, "Peek", err, nil)
-			expect.Equal(w.t, fmt.Sprint("tokens of k", key), state.Remaining, 1000-passed[key].Load())
+			limittest.WantLeft(w.T, w.Limiter(1, "big"), fmt.Sprint("k", key), 1000-passed[key].Load())
 		}
 	})
 }
@@ -301,8 +236,8 @@ func TestTunnelsDelayNoFailover(t *testing.T) {
 					time.Sleep(5 * time.Millisecond)
 				}
 			}
-			w.t.Logf("the failover of n%d took %v", victim, time.Since(began))
-			expect.InRange(w.t, "time of the failover", time.Since(began), 0, envelope.Lease*7/10)
+			w.T.Logf("the failover of n%d took %v", victim, time.Since(began))
+			expect.InRange(w.T, "time of the failover", time.Since(began), 0, envelope.Lease*7/10)
 		})
 	}
 }

@@ -59,8 +59,7 @@ func TestAContractAppliesAgainAfterARaise(t *testing.T) {
 
 // Each contract may get a raise at some time, and all of them together must not fill the memory.
 func TestAnEndedRaiseFreesItsMemory(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		n, ada := startN1(t, withAPI("")), jatah.Override{Key: "ada"}
 		memory := testnode.Internal(n).Parts().Overrides.Memory
 		setAPIOverrides(t, n, daily(ada, 50, 0))
@@ -74,8 +73,7 @@ func TestAnEndedRaiseFreesItsMemory(t *testing.T) {
 
 // Somebody cancels a subscription at the end of its period by setting the same quota again, with an end.
 func TestAnEndOnAPermanentQuotaIsNotIgnored(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		n, ada := startN1(t, withAPI("")), jatah.Override{Key: "ada"}
 		setAPIOverrides(t, n, daily(ada, 50, 0))
 		err := n.SetOverride(t.Context(), "api", daily(ada, 50, time.Minute))
@@ -88,8 +86,7 @@ func TestAnEndOnAPermanentQuotaIsNotIgnored(t *testing.T) {
 }
 
 func TestATrialForAListLeavesAPayingCustomerTheirPlan(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		n, end := startN1(t, withAPI("")), time.Now().Add(time.Minute)
 		setAPIOverrides(t, n, jatah.Override{Key: "payer", Plan: "pro"})
 		setAPIOverrides(t, n,
@@ -102,8 +99,7 @@ func TestATrialForAListLeavesAPayingCustomerTheirPlan(t *testing.T) {
 }
 
 func TestHarmlessEndsAreAccepted(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		n, ada, bob := startN1(t, withAPI("")), jatah.Override{Key: "ada"}, jatah.Override{Key: "bob"}
 		setAPIOverrides(t, n, daily(ada, 50, time.Minute))
 		setAPIOverrides(t, n, daily(ada, 50, time.Hour)) // a trial is extended
@@ -124,12 +120,11 @@ func TestHarmlessEndsAreAccepted(t *testing.T) {
 
 // A replica is cut off, and changes keys whose permanent overrides it has never seen.
 func TestATimedOverrideKeepsThePermanentOneThatItsNodeLacks(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		cfg := withAPI("")
 		cfg.SyncInterval = time.Second // makes the idle minutes cheap
 		c := testnode.StartCluster(t, 3, cfg)
-		c.Net.Isolate(testnode.Addr(3))
+		c.Isolate(3)
 		late, block := c.Node(3), jatah.Override{Key: "evil", Block: true}
 		ada, bob, eve := jatah.Override{Key: "ada"}, jatah.Override{Key: "bob"}, jatah.Override{Key: "eve"}
 		setAPIOverrides(t, c.Node(1), block, daily(ada, 50, 0), daily(bob, 50, 0))
@@ -153,12 +148,11 @@ func TestATimedOverrideKeepsThePermanentOneThatItsNodeLacks(t *testing.T) {
 }
 
 func TestARepeatedRemovalSparesThePermanentOverride(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		c := testnode.StartFleet(t, 1, 1, 1, []jatah.Limit{strictAPI})
 		ada, instance := jatah.Override{Key: "ada"}, c.Node(2)
 		setAPIOverrides(t, instance, daily(ada, 50, 0), daily(ada, 500, time.Hour))
-		c.Net.Isolate(testnode.Addr(2))
+		c.Isolate(2)
 		time.AfterFunc(3*time.Second, c.Net.Heal)
 		err := instance.RemoveOverride(t.Context(), "api", ada)
 		expect.Is(t, "the first attempt", err, jatah.ErrNoAnswer)

@@ -24,11 +24,7 @@ func TestAPeerWithoutAClusterUsesAndSavesItsCounts(t *testing.T) {
 			limit := jatah.Limit{Name: "day", Algorithm: algorithm, Rate: jatah.PerDay(100)}
 			start := func(i int) *jatah.Limiter {
 				cfg := testnode.Config{StateDir: dirs[i-1], Secret: limittest.Secret(1), Join: testnode.Addrs(i)}
-				node, err := c.TryEmbed(i, cfg)
-				if err != nil {
-					t.Fatal(err)
-				}
-				return node.MustDefine(limit)
+				return c.Embed(i, cfg).MustDefine(limit)
 			}
 			each := func(f func(key string)) {
 				for i := range 600 { // more than there are partitions
@@ -38,8 +34,8 @@ func TestAPeerWithoutAClusterUsesAndSavesItsCounts(t *testing.T) {
 			first, l := start(1), start(2)
 			each(func(key string) { l.Take(t.Context(), key, 60) })
 			time.Sleep(2 * time.Second)
-			c.Net.Isolate(testnode.Addr(2))
-			<-c.Crash(2)
+			c.Isolate(2)
+			c.Kill(2)
 
 			for _, left := range []int64{30, 20} {
 				l = start(2)
@@ -48,7 +44,7 @@ func TestAPeerWithoutAClusterUsesAndSavesItsCounts(t *testing.T) {
 					expect.Equal(t, "a take beyond the rest passes", l.Take(t.Context(), key, left+1).OK, false)
 				})
 				limittest.WantOK(t, "a new key", l.Take(t.Context(), "new", 7))
-				expect.Is(t, "Close", c.Node(2).Close(), nil)
+				c.Stop(2)
 			}
 
 			c.Net.Heal()
@@ -57,7 +53,7 @@ func TestAPeerWithoutAClusterUsesAndSavesItsCounts(t *testing.T) {
 				time.Sleep(30 * time.Second)
 				each(func(key string) { expect.Equal(t, "remaining", limittest.Peek(t, first, key).Remaining, 20) })
 				expect.Equal(t, "remaining of the new key", limittest.Peek(t, first, "new").Remaining, 86)
-				expect.Is(t, "Close", c.Node(2).Close(), nil)
+				c.Stop(2)
 			}
 		})
 	}

@@ -149,8 +149,7 @@ func TestANeighbourWhoseFilesWereCopiedKeepsThem(t *testing.T) {
 
 // A member that stops later may return, and then needs its file for its shares of mode split.
 func TestANodeLooksForOrphansOnlyAfterItsStart(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		dir := t.TempDir()
 		c := testnode.StartCluster(t, 2, testnode.Config{StateDir: dir})
 		time.Sleep(70 * time.Second)

@@ -6,13 +6,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
@@ -34,9 +32,7 @@ func embedWithState(t *testing.T, dir, name string) (*jatah.Node, *jatah.Limiter
 	t.Helper()
 	log := &testlog.Log{}
 	n, err := jatah.Start(t.Context(), jatah.Config{Node: name, StateDir: dir, Logger: log.Logger()})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { n.Close() })
 	return n, n.MustDefine(perDay), log
 }
@@ -49,9 +45,7 @@ func editFile(t *testing.T, path string, edit func([]byte) []byte) []byte {
 		data = edit(data)
 		err = os.WriteFile(path, data, 0o600)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return data
 }
 
@@ -63,13 +57,6 @@ func wantFile(t *testing.T, what, pattern string, want []byte) {
 	} else if got, err := os.ReadFile(paths[0]); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("%s: %s has changed: %v", what, paths[0], err)
 	}
-}
-
-func stateProblems(t *testing.T, n *jatah.Node) []inspect.Finding {
-	t.Helper()
-	report, err := testnode.Internal(n).Inspect().Doctor(t.Context())
-	expect.Is(t, "Doctor", err, nil)
-	return slices.DeleteFunc(report.Findings, func(f inspect.Finding) bool { return f.Check != "state" || f.Note })
 }
 
 func replacing(old, with string) func([]byte) []byte {
@@ -153,20 +140,20 @@ func TestAnEmbeddedNodeKeepsAnUnusableFileAndReportsIt(t *testing.T) {
 				n, l, _ := embedWithState(t, dir, name)
 				expect.Equal(t, what+": remaining", limittest.Peek(t, l, "k").Remaining, 100)
 				expect.Equal(t, what+": the block stays", l.Take(t.Context(), "evil", 1).Blocked, true)
-				p := stateProblems(t, n)
+				p := problemsOf(t, n, "state")
 				if len(p) != 1 || !substr.InOrder(p[0].Problem+p[0].Advice, "n1.state ... "+c.says) {
 					t.Errorf("%s: the doctor reports %v", what, p)
 				}
 				if name == "n1" {
 					n.Close()
 					n, _, _ = embedWithState(t, dir, name)
-					expect.Equal(t, what+": problems after a restart", len(stateProblems(t, n)), 1)
+					expect.Equal(t, what+": problems after a restart", len(problemsOf(t, n, "state")), 1)
 				}
 				time.Sleep(time.Minute)
 				wantFile(t, what, dir+kept, data)
 				paths, _ := filepath.Glob(dir + kept)
 				expect.Is(t, what, os.Remove(paths[0]), nil)
-				expect.Equal(t, what+": problems without the file", len(stateProblems(t, n)), 0)
+				expect.Equal(t, what+": problems without the file", len(problemsOf(t, n, "state")), 0)
 			})
 		}
 	}
@@ -187,15 +174,11 @@ func TestAServerWithAnUnusableFileServesOnlyIfOthersHaveItsKeys(t *testing.T) {
 		dir := t.TempDir()
 		synctest.Test(t, func(t *testing.T) {
 			cfg := testnode.Config{StateDir: dir, Limits: []jatah.Limit{perDay}, Secret: limittest.Secret(1)}
-			var wg sync.WaitGroup
-			nodes := testnode.StartCluster(t, 3, cfg).Nodes()
-			limittest.Resolve(nodes[0], perDay.Name).Take(t.Context(), "k", 40)
-			limittest.SetOverride(t, nodes[0], perDay.Name, jatah.Override{Key: "evil", Block: true})
+			first := testnode.StartCluster(t, 3, cfg)
+			first.Take(1, perDay.Name, "k", 40)
+			limittest.SetOverride(t, first.Node(1), perDay.Name, jatah.Override{Key: "evil", Block: true})
 			time.Sleep(2 * stateInterval)
-			for _, n := range nodes {
-				wg.Go(func() { n.Close() })
-			}
-			wg.Wait()
+			first.StopTogether(0, 1, 2, 3)
 			damaged, _ := filepath.Glob(filepath.Join(dir, c.pattern))
 			for _, path := range slices.DeleteFunc(damaged, func(p string) bool { return filepath.Ext(p) == ".lock" }) {
 				editFile(t, path, flipBit)
@@ -204,10 +187,8 @@ func TestAServerWithAnUnusableFileServesOnlyIfOthersHaveItsKeys(t *testing.T) {
 
 			next := testnode.NewCluster(t, scale.FirstSeed())
 			cfg.Join, cfg.Cluster = testnode.Addrs(3), c.cluster
-			for i := range nodes {
-				wg.Go(func() { nodes[i], _ = next.TryOpen(i+1, cfg) })
-			}
-			wg.Wait()
+			nodes := make([]*jatah.Node, 3)
+			testnode.Concurrently(len(nodes), func(i int) { nodes[i], _ = next.TryOpen(i+1, cfg) })
 			time.Sleep(5 * time.Second)
 			expect.Equal(t, c.pattern+": refuses calls", testnode.Internal(nodes[0]).AwaitsCluster(), !c.serves)
 			if c.serves {
@@ -215,7 +196,7 @@ func TestAServerWithAnUnusableFileServesOnlyIfOthersHaveItsKeys(t *testing.T) {
 				expect.Is(t, "Ready", nodes[0].Ready(), nil)
 				expect.Equal(t, "remaining", limittest.Peek(t, l, "k").Remaining, 60)
 				expect.Equal(t, "blocked", l.Take(t.Context(), "evil", 1).Blocked, true)
-				expect.InRange(t, "problems", len(stateProblems(t, nodes[1])), 1, 2)
+				expect.InRange(t, "problems", len(problemsOf(t, nodes[1], "state")), 1, 2)
 				return
 			}
 			time.Sleep(30 * time.Second)

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
@@ -22,8 +21,7 @@ func fillDisk(t *testing.T, dir string) (free func()) {
 }
 
 func TestALoneServerThatCannotSaveDoesNotStart(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		cfg := testnode.Config{Node: "n1", StateDir: t.TempDir()}
 		leaveUsageAndBlock(t, cfg.StateDir, "n1")
 		free := fillDisk(t, cfg.StateDir)
@@ -39,8 +37,7 @@ func TestALoneServerThatCannotSaveDoesNotStart(t *testing.T) {
 }
 
 func TestAMemberThatCannotSaveStartsAndIsReported(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		cfg := testnode.Config{StateDir: t.TempDir()}
 		fillDisk(t, cfg.StateDir)
 		report, _ := testnode.StartCluster(t, 2, cfg).Node(2).Inspect().Doctor(t.Context())

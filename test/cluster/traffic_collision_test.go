@@ -38,7 +38,7 @@ func TestAResetFreesNoKeyWithTheSameHash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(1000), Algorithm: jatah.FixedWindow}}
 		c := testnode.StartFleet(t, scale.FirstSeed(), 3, 3, limits)
-		at := func(turn int) *jatah.Limiter { return limittest.Resolve(c.Node(4+turn%3), "api") }
+		at := func(turn int) *jatah.Limiter { return c.Limiter(4+turn%3, "api") }
 		limittest.WantOK(t, "the take of the whole limit", at(0).Take(t.Context(), spent, 1000))
 		expect.Is(t, "Reset", at(0).Reset(t.Context(), other), nil)
 		for i := range 300 { // until the cached denials have ended

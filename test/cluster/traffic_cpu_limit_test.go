@@ -4,18 +4,14 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testlog"
 	"github.com/jatah-io/jatah/test/kit/testnode"
@@ -41,48 +37,38 @@ type podSpec struct {
 // pods is a running deployment, with the takes of its users.
 type pods struct {
 	*testnode.Cluster
-	t       *testing.T
 	log     testlog.Log
 	cpus    map[int]*testnode.CPULimit // by host
 	callers sync.WaitGroup
 
-	mu      sync.Mutex
-	rng     *rand.Rand
-	serving []int
-	asked   map[[2]string]int64 // by limit and key
-	takes   []podTake           // in the order of their ends
+	mu    sync.Mutex
+	asked map[[2]string]int64  // by limit and key
+	takes map[string][]podTake // by limit, in the order of their ends
 }
 
 type podTake struct {
-	jatah.Decision
-	limit, key   string
-	began, ended time.Time
-	withinBurst  bool // even with all takes of the key that had begun by its end
+	testnode.Call
+	key         string
+	withinBurst bool // even with all takes of the key that had begun by its end
 }
 
 func inPods(t *testing.T, spec podSpec, story func(*pods)) {
 	t.Run(fmt.Sprintf("%+v", spec), func(t *testing.T) {
-		t.Parallel()
-		synctest.Test(t, func(t *testing.T) {
-			p := &pods{Cluster: testnode.NewCluster(t, scale.FirstSeed()), t: t, cpus: map[int]*testnode.CPULimit{},
-				rng: rand.New(rand.NewPCG(scale.FirstSeed(), 1)), asked: map[[2]string]int64{}}
-			p.SetConditions(simnet.Conditions{DelayMin: time.Millisecond / 8, DelayMax: time.Millisecond / 2})
-			for i := 1; i <= spec.Stateful+spec.Instances; i++ {
-				cfg := testnode.Config{Join: testnode.Addrs(spec.Stateful), ForwardTimeout: spec.ForwardTimeout,
-					Logger: p.log.Logger(), Limits: []jatah.Limit{podAPI, podDaily, podLogin, podHot, podStrict, podDeny}}
-				if i > spec.Stateful {
-					cfg.Join, cfg.Servers = nil, cfg.Join
-				}
-				if i > spec.Stateful || spec.Instances == 0 {
-					p.serving = append(p.serving, i)
-				}
-				if i <= spec.Limited {
-					p.cpus[i] = p.LimitCPU(i)
-				}
-				p.Open(i, cfg)
-				time.Sleep(37 * time.Millisecond)
+		simulate(t, func(t *testing.T) {
+			p := &pods{Cluster: testnode.NewCluster(t, scale.FirstSeed()), cpus: map[int]*testnode.CPULimit{},
+				asked: map[[2]string]int64{}, takes: map[string][]podTake{}}
+			p.Random, p.Gap = testnode.NewRandom(scale.FirstSeed(), 1), 37*time.Millisecond
+			p.SetDelay(time.Millisecond/8, time.Millisecond/2)
+			p.Configure = instancesAfter(spec.Stateful)
+			for host := 1; host <= spec.Limited; host++ {
+				p.cpus[host] = p.LimitCPU(host)
 			}
-			testnode.WaitReady(t, p.Nodes()...)
+			hosts := p.Add(spec.Stateful+spec.Instances, testnode.Config{Join: testnode.Addrs(spec.Stateful),
+				ForwardTimeout: spec.ForwardTimeout, Logger: p.log.Logger(),
+				Limits: []jatah.Limit{podAPI, podDaily, podLogin, podHot, podStrict, podDeny}})
+			if spec.Instances > 0 {
+				p.Serve(hosts[spec.Stateful:]...)
+			}
 			time.Sleep(4 * time.Second)
 			story(p)
 		})
@@ -97,20 +83,15 @@ func withAndWithoutLimits(t *testing.T, spec podSpec, story func(*pods)) {
 }
 
 func (p *pods) random(below time.Duration) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return time.Duration(p.rng.Int64N(int64(below)))
+	return time.Duration(p.Random.Int64N(int64(below)))
 }
 
 // crashAfter kills a pod. A silent one has lost its host, and refuses no connection.
 func (p *pods) crashAfter(d time.Duration, host int, silent bool) {
 	p.callers.Go(func() {
 		time.Sleep(d)
-		p.mu.Lock()
-		p.serving = slices.DeleteFunc(p.serving, func(i int) bool { return i == host })
-		p.mu.Unlock()
 		if silent {
-			p.Net.Isolate(testnode.Addr(host))
+			p.Isolate(host)
 		}
 		p.Crash(host)
 	})
@@ -130,11 +111,13 @@ func (p *pods) take(host int, l jatah.Limit, key string, deadline time.Duration)
 	p.asked[id]++
 	p.mu.Unlock()
 	began := time.Now()
-	d := limittest.Resolve(p.Node(host), l.Name).Take(ctx, key, 1)
+	d := p.Limiter(host, l.Name).Take(ctx, key, 1)
+	serves := slices.Contains(p.Serving(), host)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if slices.Contains(p.serving, host) {
-		p.takes = append(p.takes, podTake{d, l.Name, key, began, time.Now(), p.asked[id] <= l.Rate.Count})
+	if serves {
+		call := testnode.Call{Decision: d, Began: began, Took: time.Since(began)}
+		p.takes[l.Name] = append(p.takes[l.Name], podTake{call, key, p.asked[id] <= l.Rate.Count})
 	}
 }
 
@@ -144,10 +127,7 @@ func (p *pods) scatter(l jatah.Limit, key string, takes int64, from, during time
 		at := from + p.random(during)
 		p.callers.Go(func() {
 			time.Sleep(at)
-			p.mu.Lock()
-			host := p.serving[p.rng.IntN(len(p.serving))]
-			p.mu.Unlock()
-			p.take(host, l, key, 0)
+			p.take(p.Pick(), l, key, 0)
 		})
 	}
 }
@@ -178,40 +158,29 @@ func (p *pods) pace(takes int, every time.Duration) {
 
 // podFigures are what the users of one limit have got.
 type podFigures struct {
-	takes, falseDenials, byFallback int
-	mostExtra                       int64 // tokens beyond the limit, of any key
-	waits                           []time.Duration
+	testnode.Calls
+	falseDenials int
+	mostExtra    int64 // tokens beyond the limit, of any key
 }
 
 func (p *pods) figures(l jatah.Limit) (f podFigures) {
 	first, admitted := map[string]time.Time{}, map[string]int64{}
-	takes := slices.DeleteFunc(slices.Clone(p.takes), func(x podTake) bool { return x.limit != l.Name })
-	for _, x := range takes {
-		if at, ok := first[x.key]; x.OK && (!ok || x.began.Before(at)) {
-			first[x.key] = x.began
+	for _, x := range p.takes[l.Name] {
+		if at, ok := first[x.key]; x.OK && (!ok || x.Began.Before(at)) {
+			first[x.key] = x.Began
 		}
 	}
-	for _, x := range takes {
-		f.takes++
-		f.waits = append(f.waits, x.ended.Sub(x.began))
-		if limittest.IsFallback(x.Source) {
-			f.byFallback++
-		}
+	for _, x := range p.takes[l.Name] {
+		f.Calls = append(f.Calls, x.Call)
 		if x.OK {
 			admitted[x.key]++
-			refill := l.Rate.Count * int64(x.ended.Sub(first[x.key])) / int64(l.Rate.Per)
+			refill := l.Rate.Count * int64(x.Began.Add(x.Took).Sub(first[x.key])) / int64(l.Rate.Per)
 			f.mostExtra = max(f.mostExtra, admitted[x.key]-l.Rate.Count-refill)
 		} else if x.withinBurst {
 			f.falseDenials++
 		}
 	}
 	return f
-}
-
-func (f podFigures) longest() time.Duration { return slices.Max(f.waits) }
-
-func (f podFigures) slowerThan(d time.Duration) int {
-	return len(slices.DeleteFunc(slices.Clone(f.waits), func(wait time.Duration) bool { return wait <= d }))
 }
 
 // failuresLogged counts the lines about lost leases and changed members.
@@ -244,12 +213,12 @@ func TestACPULimitCostsNoTokenAndDeniesNobody(t *testing.T) {
 			p.offer(6)
 			for _, l := range []jatah.Limit{podAPI, podDaily, podLogin} {
 				f := p.figures(l)
-				expect.Equal(p.t, "extra tokens of "+l.Name, f.mostExtra, 0)
-				expect.Equal(p.t, "false denials of "+l.Name, f.falseDenials, 0)
-				expect.InRange(p.t, "fallbacks of "+l.Name, f.byFallback, 0, f.takes/1000)
-				expect.InRange(p.t, "the longest take of "+l.Name, f.longest(), 0, 300*time.Millisecond)
+				expect.Equal(p.T, "extra tokens of "+l.Name, f.mostExtra, 0)
+				expect.Equal(p.T, "false denials of "+l.Name, f.falseDenials, 0)
+				expect.InRange(p.T, "fallbacks of "+l.Name, f.ByFallback(), 0, len(f.Calls)/1000)
+				expect.InRange(p.T, "the longest take of "+l.Name, f.Longest(), 0, 300*time.Millisecond)
 			}
-			expect.Equal(p.t, "failures in the log", p.failuresLogged()-logged, 0)
+			expect.Equal(p.T, "failures in the log", p.failuresLogged()-logged, 0)
 		})
 	}
 }
@@ -269,10 +238,10 @@ func TestAFailedPodStallsNoCaller(t *testing.T) {
 				}
 				for _, l := range []jatah.Limit{podAPI, podDaily} {
 					f := p.figures(l)
-					expect.InRange(p.t, "the longest take of "+l.Name, f.longest(), 0, 300*time.Millisecond)
-					expect.InRange(p.t, "slow takes of "+l.Name, f.slowerThan(40*time.Millisecond), 0, f.takes*slowPercent/100)
-					expect.InRange(p.t, "extra tokens of "+l.Name, f.mostExtra, 0, l.Rate.Count)
-					expect.Equal(p.t, "false denials of "+l.Name, f.falseDenials, 0)
+					expect.InRange(p.T, "the longest take of "+l.Name, f.Longest(), 0, 300*time.Millisecond)
+					expect.InRange(p.T, "slow takes of "+l.Name, f.SlowerThan(40*time.Millisecond), 0, len(f.Calls)*slowPercent/100)
+					expect.InRange(p.T, "extra tokens of "+l.Name, f.mostExtra, 0, l.Rate.Count)
+					expect.Equal(p.T, "false denials of "+l.Name, f.falseDenials, 0)
 				}
 			})
 		}
@@ -285,7 +254,7 @@ func TestWithoutCPULimitsACallerWithAnUntoldTimeoutGetsAnAnswer(t *testing.T) {
 	inPods(t, podSpec{Stateful: 3}, func(p *pods) {
 		p.crashAfter(237*time.Millisecond, 2, true)
 		p.pace(750, 2*time.Millisecond)
-		expect.InRange(p.t, "the longest take", p.figures(podStrict).longest(), 0, 100*time.Millisecond)
+		expect.InRange(p.T, "the longest take", p.figures(podStrict).Longest(), 0, 100*time.Millisecond)
 	})
 }
 
@@ -294,7 +263,7 @@ func TestALoweredForwardTimeoutKeepsItsShortWaits(t *testing.T) {
 	withAndWithoutLimits(t, podSpec{Stateful: 3, ForwardTimeout: 10 * time.Millisecond}, func(p *pods) {
 		p.crashAfter(1437*time.Millisecond, 2, true)
 		p.offer(3)
-		expect.InRange(p.t, "the longest take", p.figures(podAPI).longest(), 0, 25*time.Millisecond)
+		expect.InRange(p.T, "the longest take", p.figures(podAPI).Longest(), 0, 25*time.Millisecond)
 	})
 }
 
@@ -304,7 +273,7 @@ func TestAChosenForwardTimeoutIsTheWait(t *testing.T) {
 		withAndWithoutLimits(t, podSpec{Stateful: 3, ForwardTimeout: timeout}, func(p *pods) {
 			p.crashAfter(237*time.Millisecond, 2, true)
 			p.pace(750, 2*time.Millisecond)
-			expect.InRange(p.t, "the longest take", p.figures(podStrict).longest(), 0, timeout+20*time.Millisecond)
+			expect.InRange(p.T, "the longest take", p.figures(podStrict).Longest(), 0, timeout+20*time.Millisecond)
 		})
 	}
 }
@@ -320,7 +289,7 @@ func TestAHotKeyStaysLocalInPods(t *testing.T) {
 		}
 		p.callers.Wait()
 		f := p.figures(podHot)
-		expect.InRange(p.t, "takes that have waited", f.slowerThan(0), 0, f.takes/10)
+		expect.InRange(p.T, "takes that have waited", f.Waited(), 0, len(f.Calls)/10)
 	})
 }
 
@@ -351,9 +320,9 @@ func TestAFailedInstanceSendsNobodyToTheFallback(t *testing.T) {
 			p.callers.Wait()
 			f := p.figures(c.limit)
 			if tooShortForARecall := c.deadline == 20*ms; !tooShortForARecall {
-				expect.Equal(p.t, fmt.Sprint("fallbacks with a deadline of ", c.deadline), f.byFallback, 0)
+				expect.Equal(p.T, fmt.Sprint("fallbacks with a deadline of ", c.deadline), f.ByFallback(), 0)
 			}
-			expect.Equal(p.t, fmt.Sprint("extra tokens with a deadline of ", c.deadline), f.mostExtra, 0)
+			expect.Equal(p.T, fmt.Sprint("extra tokens with a deadline of ", c.deadline), f.mostExtra, 0)
 		})
 	}
 }
@@ -362,17 +331,12 @@ func TestAFailedInstanceSendsNobodyToTheFallback(t *testing.T) {
 func TestALatePodIsSkippedAndReported(t *testing.T) {
 	t.Parallel()
 	withAndWithoutLimits(t, podSpec{Stateful: 3}, func(p *pods) {
-		late := simnet.Conditions{DelayMin: 120 * time.Millisecond, DelayMax: 120 * time.Millisecond}
-		for _, from := range []int{1, 3} {
-			if err := p.Net.SetLink(testnode.Addr(from), testnode.Addr(2), late); err != nil {
-				p.t.Fatal(err)
-			}
-		}
+		p.DelayTo(2, []int{1, 3}, 120*time.Millisecond, 120*time.Millisecond)
 		p.pace(1000, 10*time.Millisecond)
-		expect.InRange(p.t, "takes that skipped the owner", p.Node(1).Inspect().Stats().Forward.Late, 1, 1000)
-		expect.InRange(p.t, "takes over 100 ms", p.figures(podStrict).slowerThan(100*time.Millisecond), 0, 100)
+		expect.InRange(p.T, "takes that skipped the owner", p.Node(1).Inspect().Stats().Forward.Late, 1, 1000)
+		expect.InRange(p.T, "takes over 100 ms", p.figures(podStrict).SlowerThan(100*time.Millisecond), 0, 100)
 		if !strings.Contains(p.log.String(), "an owner answers late") {
-			p.t.Error("the late owner is not reported")
+			p.T.Error("the late owner is not reported")
 		}
 	})
 }

@@ -2,33 +2,28 @@ package cluster_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/test/kit/testnode"
+	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 func TestDecideByLetsTheFallbackDecideAndCountsOnce(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerDay(900), Mode: jatah.Strict}
-		c := testnode.StartCluster(t, 3, testnode.Config{Limits: []jatah.Limit{limit}})
+		c := threeNodes(t, limit)
 		time.Sleep(time.Second)
-		api, _ := c.Node(1).Lookup("api")
+		api := c.Limiter(1, "api")
 		state, err := api.Peek(t.Context(), "alice")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		node := c.Node(1)
 		if state.Owner == node.Name() {
 			node = c.Node(2)
 			api, _ = node.Lookup("api")
 		}
 		const delay, patience = 15 * time.Millisecond, 5 * time.Millisecond
-		c.SetConditions(simnet.Conditions{DelayMin: delay, DelayMax: delay})
+		c.SetDelay(delay, delay)
 
 		began := time.Now()
 		ctx := hybrid.DecideBy(t.Context(), began.Add(patience))
@@ -40,9 +35,7 @@ func TestDecideByLetsTheFallbackDecideAndCountsOnce(t *testing.T) {
 				t.Errorf("%v by %v, want an admission by the fallback", d, d.Source)
 			}
 		}
-		if took := time.Since(began); took != patience {
-			t.Errorf("the calls took %v, want %v", took, patience)
-		}
+		expect.Equal(t, "the time of the calls", time.Since(began), patience)
 
 		time.Sleep(2 * time.Second)
 		state, err = api.Peek(t.Context(), "alice")

@@ -6,12 +6,12 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/test/kit/checked"
 	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
@@ -33,18 +33,13 @@ func startMixed(cc *checked.Cluster, instances int) {
 
 // replaceInstances is a deployment that replaces the instances, five at a time.
 func replaceInstances(cc *checked.Cluster, stop func(*checked.Host)) {
-	for old := range slices.Chunk(cc.Up()[3:], 5) {
-		cc.Add(len(old))
-		added := cc.Hosts[len(cc.Hosts)-len(old):]
-		for _, h := range added {
-			h.Open()
-		}
-		for _, h := range added {
-			testnode.WaitReady(cc.T, h.Node())
-		}
-		checked.AtOnce(old, stop)
-		time.Sleep(time.Second)
-	}
+	cc.Nodes.Deploy(testnode.Rollout{Old: cc.Nodes.Hosts()[3:], Surge: 5, Pause: time.Second,
+		Start: func(wave []int) {
+			cc.Add(len(wave))
+			testnode.WaitReady(cc.T, convert.All(cc.Hosts[len(cc.Hosts)-len(wave):], (*checked.Host).Open)...)
+		},
+		Stop: func(wave []int) { testnode.Concurrently(len(wave), func(i int) { stop(cc.Hosts[wave[i]-1]) }) },
+	})
 }
 
 func TestLosingInstancesLosesNoQuota(t *testing.T) {
@@ -85,35 +80,26 @@ func TestHybridStaysLocalDuringADeployment(t *testing.T) {
 	for _, name := range scale.Rows(1, "kill", "Close") {
 		checked.Run(t, limit, 50*instances, func(cc *checked.Cluster) {
 			startMixed(cc, instances)
-			var requests, waited, denied atomic.Int64
-			go func() {
-				rng := rand.New(rand.NewPCG(cc.Seed, 2))
-				for ; !cc.Done.Load(); time.Sleep(10 * time.Millisecond / time.Duration(instances)) {
-					nodes := slices.DeleteFunc(cc.Nodes.Nodes(), func(n *jatah.Node) bool { return n.Ready() != nil })
-					if len(nodes) <= 3 {
-						continue
-					}
-					api, _ := nodes[3+rng.IntN(len(nodes)-3)].Lookup("api")
-					key := cc.Keys[rng.IntN(len(cc.Keys))]
-					go func() {
-						began := time.Now()
-						if d := api.Take(cc.T.Context(), key, 1); !d.OK && d.Err == nil {
-							denied.Add(1)
-						}
-						if requests.Add(1); time.Since(began) > 0 {
-							waited.Add(1)
-						}
-					}()
+			var load testnode.Load
+			rng, gap := rand.New(rand.NewPCG(cc.Seed, 2)), 10*time.Millisecond/time.Duration(instances)
+			cc.Nodes.Arrive(func() (func(), time.Duration) {
+				nodes := slices.DeleteFunc(cc.Nodes.Nodes(), func(n *jatah.Node) bool { return n.Ready() != nil })
+				if len(nodes) <= 3 {
+					return func() {}, gap
 				}
-			}()
+				api, _ := nodes[3+rng.IntN(len(nodes)-3)].Lookup("api")
+				key := cc.Keys[rng.IntN(len(cc.Keys))]
+				return func() { load.Do(func() jatah.Decision { return api.Take(cc.T.Context(), key, 1) }) }, gap
+			})
 			before := cc.Net.Stats().Packets
 			replaceInstances(cc, stops[name])
 			time.Sleep(2 * time.Second) // until the last killed nodes are removed
-			packets := float64(cc.Net.Stats().Packets-before) / float64(requests.Load())
-			percent := 100 * float64(waited.Load()) / float64(requests.Load())
-			t.Logf("%s: %.1f%% of %d requests have waited, %.2f packets each", name, percent, requests.Load(), packets)
-			if percent > 5 || denied.Load() > 0 {
-				t.Errorf("%s: got %.1f%% waits and %d denials, want at most 5%% and none", name, percent, denied.Load())
+			calls := load.Flush()
+			packets, percent := float64(cc.Net.Stats().Packets-before)/float64(len(calls)), calls.Percent(calls.Waited())
+			denied := calls.Count(func(d testnode.Call) bool { return !d.OK && d.Err == nil })
+			t.Logf("%s: %.1f%% of %d requests have waited, %.2f packets each", name, percent, len(calls), packets)
+			if percent > 5 || denied > 0 {
+				t.Errorf("%s: got %.1f%% waits and %d denials, want at most 5%% and none", name, percent, denied)
 			}
 		})
 	}

@@ -19,7 +19,6 @@ import (
 // invaded is a cluster in which a client invents keys.
 type invaded struct {
 	*testnode.Cluster
-	t    *testing.T
 	turn int
 }
 
@@ -32,8 +31,7 @@ var invadedLimits = []jatah.Limit{
 // at returns a limit at the next node in turn.
 func (c *invaded) at(limit string) *jatah.Limiter {
 	c.turn++
-	nodes := c.Nodes()
-	return limittest.Resolve(nodes[c.turn%len(nodes)], limit)
+	return c.At(c.turn, limit)
 }
 
 // visit takes a token of each of n numbered keys, at 10,000 a second, and returns how many takes were allowed.
@@ -43,7 +41,7 @@ func (c *invaded) visit(limit, format string, n int) (allowed int) {
 		for i := range takes {
 			takes[i] = jatah.Request{Limiter: l, Key: fmt.Sprintf(format, first+i), Cost: 1}
 		}
-		for _, d := range c.Nodes()[c.turn%len(c.Nodes())].Batch(c.t.Context(), takes) {
+		for _, d := range c.Nodes()[c.turn%len(c.Nodes())].Batch(c.T.Context(), takes) {
 			if d.OK {
 				allowed++
 			}
@@ -54,11 +52,11 @@ func (c *invaded) visit(limit, format string, n int) (allowed int) {
 }
 
 func (c *invaded) wantOthersServed(when string) {
-	c.t.Helper()
-	expect.Equal(c.t, when+": old users", c.visit("api", "old %d", 5), 5)
-	expect.Equal(c.t, when+": new users", c.visit("api", when+" %d", 10), 10)
-	expect.Equal(c.t, when+": new logins", c.visit("login", when+" %d", 10), 10)
-	expect.Equal(c.t, when+": spent keys", c.visit("daily", "spent %d", 6), 0)
+	c.T.Helper()
+	expect.Equal(c.T, when+": old users", c.visit("api", "old %d", 5), 5)
+	expect.Equal(c.T, when+": new users", c.visit("api", when+" %d", 10), 10)
+	expect.Equal(c.T, when+": new logins", c.visit("login", when+" %d", 10), 10)
+	expect.Equal(c.T, when+": spent keys", c.visit("daily", "spent %d", 6), 0)
 }
 
 func TestInventedKeysLeaveRoomForOtherLimits(t *testing.T) {
@@ -76,7 +74,7 @@ func TestInventedKeysLeaveRoomForOtherLimits(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var log testlog.Log
 			row.cfg.Limits, row.cfg.Logger = invadedLimits, log.Logger()
-			c := &invaded{Cluster: testnode.StartCluster(t, row.nodes, row.cfg), t: t}
+			c := &invaded{Cluster: testnode.StartCluster(t, row.nodes, row.cfg)}
 			for i := range 6 {
 				limittest.WantOK(t, "the whole quota", c.at("daily").Take(t.Context(), fmt.Sprint("spent ", i), 1000))
 			}
@@ -105,18 +103,15 @@ func TestInventedKeysLeaveRoomForOtherLimits(t *testing.T) {
 
 // In password spraying, each key matters, so none may be forgotten to make room.
 func TestSprayingGetsNoExtraGuesses(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := &invaded{Cluster: testnode.StartCluster(t, 1, testnode.Config{Limits: invadedLimits, MaxKeys: 800}), t: t}
+	simulate(t, func(t *testing.T) {
+		c := &invaded{Cluster: testnode.StartCluster(t, 1, testnode.Config{Limits: invadedLimits, MaxKeys: 800})}
 		guesses := 0
 		for range 8 {
 			guesses += c.visit("login", "account %d", 1000)
 		}
 		expect.InRange(t, "guesses for the 700 accounts that fit", guesses, 5*700, 5*705)
 		expect.Equal(t, "users of another limit", c.visit("api", "%d", 10), 10)
-		d, err := c.Node(1).Inspect().Doctor(t.Context())
-		expect.Is(t, "Doctor", err, nil)
-		if got := fmt.Sprint(d.Findings); !strings.Contains(got, `new keys of the limit "login"`) {
+		if got := fmt.Sprint(diagnosisAt(t, c.Node(1)).Findings); !strings.Contains(got, `new keys of the limit "login"`) {
 			t.Errorf("the doctor does not name the flooded limit: %s", got)
 		}
 	})
@@ -124,11 +119,9 @@ func TestSprayingGetsNoExtraGuesses(t *testing.T) {
 
 // Such a peer keeps its keys in the backlogs of its fallback.
 func TestInventedKeysLeaveRoomAtAPeerWithoutACluster(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := &invaded{Cluster: testnode.NewCluster(t, 1), t: t}
-		n, err := c.TryEmbed(1, testnode.Config{Join: []string{testnode.Addr(2)}, Expect: 3, MaxMemory: 8 << 20})
-		expect.Is(t, "Start", err, nil)
+	simulate(t, func(t *testing.T) {
+		c := &invaded{Cluster: testnode.NewCluster(t, 1)}
+		n := c.Embed(1, testnode.Config{Join: testnode.AddrsOf(2), Expect: 3, MaxMemory: 8 << 20})
 		for _, l := range invadedLimits {
 			n.MustDefine(l)
 		}

@@ -28,15 +28,15 @@ func TestADowngradeIsExact(t *testing.T) {
 	}...) {
 		limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(2000), Algorithm: c.algorithm}}
 		quotaFleet{limits: limits, instances: 3, startsAt: time.Hour}.run(t, func(t *testing.T, f quotaFleet) {
-			api := f.replicas(t, "api")
+			api := f.replicas("api")
 			api.serve(1500, 30, 0) // an owner with few customers would post each token
-			api.withDaily(c.from).take(0, "acme", c.used)
+			api.withDaily(c.from).Take(0, "acme", c.used)
 			api = api.withDaily(c.to)
 			api.serveVisitors(3)
 			left, passed := max(0, c.to-c.used), int64(0)
 			var told balances
 			for call := range int(left) + 60 {
-				d := api.take(call+1, "acme", 1)
+				d := api.Take(call+1, "acme", 1)
 				if call == 0 {
 					told.add(d, max(0, left-1), c.to)
 				}
@@ -56,20 +56,18 @@ func TestTheBalanceIsRightAfterATrial(t *testing.T) {
 	limit := calendarDay("api", quota)
 	limit.Plans = map[string]jatah.Quota{"pro": {Rate: jatah.PerDay(100 * quota)}}
 	quotaFleet{limits: []jatah.Limit{limit}, instances: 2}.run(t, func(t *testing.T, f quotaFleet) {
-		api := f.replicas(t, "api")
+		api := f.replicas("api")
 		api.serve(1500, 20, 0)
 		trial := jatah.Override{Key: "acme", Plan: "pro", Until: time.Now().Add(time.Second)}
-		if err := f.Node(1).SetOverride(t.Context(), "api", trial); err != nil {
-			t.Fatal(err)
-		}
+		must(t, f.Node(1).SetOverride(t.Context(), "api", trial))
 		time.Sleep(300 * time.Millisecond)
-		api.take(0, "acme", used)
+		api.Take(0, "acme", used)
 		api.serveVisitors(3)
 		var told balances
-		told.add(api.take(1, "acme", 1), quota-used-1, quota)
+		told.add(api.Take(1, "acme", 1), quota-used-1, quota)
 		expect.Equal(t, "wrong balances after the trial", told.Guessed+told.Wrong, 0)
 		api.serveVisitors(1)
-		expect.Equal(t, "the source a second later", api.take(0, "acme", 1).Source, jatah.SourceLocal)
+		expect.Equal(t, "the source a second later", api.Take(0, "acme", 1).Source, jatah.SourceLocal)
 	})
 }
 
@@ -82,24 +80,24 @@ func TestMoreCustomersThanPosts(t *testing.T) {
 		f.limits, f.instances, f.startsAt = []jatah.Limit{calendarDay("api", quota)}, 2, 24*time.Hour-25*time.Second
 		f.run(t, func(t *testing.T, f quotaFleet) {
 			midnight := time.Now().Truncate(24 * time.Hour).Add(24 * time.Hour)
-			api := f.replicas(t, "api")
+			api := f.replicas("api")
 			api.serve(customers, cost, 0)
 			api.serveVisitors(2)
 			var today, tomorrow balances
 			for i := customers - 300; i < customers; i++ {
-				today.add(api.take(i+1, customerKey(i), 1), quota-cost-1, quota)
+				today.add(api.Take(i+1, customerKey(i), 1), quota-cost-1, quota)
 			}
 			expect.Equal(t, "small "+name+": wrong balances of the last customers", today.Guessed+today.Wrong, 0)
 
 			time.Sleep(time.Until(midnight) - 2*time.Second)
 			for i := range 2000 {
-				api.take(i, fmt.Sprint("night-owl-", i%200), cost)
+				api.Take(i, fmt.Sprint("night-owl-", i%200), cost)
 				time.Sleep(2 * time.Millisecond)
 			}
 			time.Sleep(30 * time.Second)
 			api.serveVisitors(1)
 			for i := range 500 {
-				tomorrow.add(api.take(i, customerKey(i), 1), quota-1, quota)
+				tomorrow.add(api.Take(i, customerKey(i), 1), quota-1, quota)
 				time.Sleep(5 * time.Millisecond)
 			}
 			expect.Equal(t, "small "+name+": wrong balances on the next day", tomorrow.Guessed+tomorrow.Wrong, 0)
@@ -123,11 +121,11 @@ func TestALargeQuotaWithASmallBurstStaysLocal(t *testing.T) {
 	}
 	quotaFleet{limits: limits, instances: 2}.run(t, func(t *testing.T, f quotaFleet) {
 		for _, limit := range limits {
-			api := f.replicas(t, limit.Name)
+			api := f.replicas(limit.Name)
 			api.serveVisitors(1)
 			var got balances
 			for i := range 400 { // 100 customers call each replica twice
-				got.add(api.take(i/100, customerKey(i%100), 1), 0, 0)
+				got.add(api.Take(i/100, customerKey(i%100), 1), 0, 0)
 				time.Sleep(5 * time.Millisecond)
 			}
 			expect.InRange(t, "waits under "+limit.Name, got.Waited, 0, 40)
@@ -140,12 +138,12 @@ func TestAQuotaForEachCustomerStaysLocal(t *testing.T) {
 	t.Parallel()
 	const customers, cost = 300, 60
 	quotaFleet{limits: []jatah.Limit{calendarDay("api", 1000)}, instances: 2}.run(t, func(t *testing.T, f quotaFleet) {
-		api := f.replicas(t, "api")
+		api := f.replicas("api")
 		var got balances
 		for round := range 4 {
 			for i := range customers {
 				quota := int64(5000 + i)
-				d := api.withDaily(quota).take(round, customerKey(i), cost)
+				d := api.withDaily(quota).Take(round, customerKey(i), cost)
 				if round >= f.instances {
 					got.add(d, quota-int64(round+1)*cost, quota)
 				}
@@ -165,13 +163,13 @@ func TestManyLightUsersOfALargeQuotaStayLocal(t *testing.T) {
 		f := quotaFleet{instances: 2, serverMemory: serverMemory, instanceMemory: 8 << 20}
 		f.limits = []jatah.Limit{calendarDay("api", quota)}
 		f.run(t, func(t *testing.T, f quotaFleet) {
-			api := f.replicas(t, "api")
+			api := f.replicas("api")
 			api.serve(customers, used, 0)
 			api.serveVisitors(2)
 			var got balances
 			for i := range 300 {
-				got.add(api.take(i+1, customerKey(i*customers/300), 1), quota-used-1, quota)
-				got.add(api.take(i, customerKey(customers+i), 1), quota-1, quota)
+				got.add(api.Take(i+1, customerKey(i*customers/300), 1), quota-used-1, quota)
+				got.add(api.Take(i, customerKey(customers+i), 1), quota-1, quota)
 				time.Sleep(5 * time.Millisecond)
 			}
 			expect.InRange(t, fmt.Sprint("waits beside servers with max_memory ", serverMemory), got.Waited, 0, 30)

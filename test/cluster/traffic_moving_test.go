@@ -3,7 +3,6 @@ package cluster_test
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah/test/kit/expect"
@@ -15,24 +14,21 @@ import (
 // The balancer never lists a peer, so an instance reaches the keys of the remaining peers only through a server.
 func TestMovingFromEqualPeersLosesNoUsage(t *testing.T) {
 	scale.SkipIfSmall(t)
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		s, size := newShop(t, false), scale.Pick(3, 8)
 		s.quotas = []string{"daily", "local-daily"}
 		const firstPeer, firstInstance = 4, 20
 		everyone := testnode.Addrs(3 + size)
-		for i := range size {
-			s.Open(firstPeer+i, s.statefulConfig(everyone[3:]))
-			s.serving = append(s.serving, firstPeer+i)
-		}
-		testnode.WaitReady(t, s.Nodes()...)
+		peers := testnode.Hosts(firstPeer, firstPeer+size-1)
+		s.StartAll(s.statefulConfig(everyone[3:]), peers...)
+		s.Serve(peers...)
 		s.during("equal peers", func() { time.Sleep(2 * time.Second) })
 
 		step := func(name string, stateful int, change func()) {
 			_, byFallback := s.during(name, change)
 			expect.Equal(t, name+": percent by fallback", byFallback, 0)
 			expect.Equal(t, name+": miscounted tokens", s.miscounted(), 0)
-			members := testnode.Internal(s.Node(s.serving[0])).Engine().Health().Members
+			members := testnode.Internal(s.Node(s.Serving()[0])).Engine().Health().Members
 			expect.Equal(t, name+": stateful members", len(members), stateful)
 		}
 		step("the servers join", 3+size, func() { s.startServers(everyone, 1, 2, 3) })
@@ -50,8 +46,9 @@ func TestMovingFromEqualPeersLosesNoUsage(t *testing.T) {
 
 // roll is a rolling update of the application: it starts one new process, and then shuts an old one down.
 func (s *shop) roll(firstHost int, config func(host int) testnode.Config) {
-	for i, old := range slices.Clone(s.serving) {
-		s.serve(firstHost+i, config(firstHost+i))
-		s.stop(old)
-	}
+	old := s.Serving()
+	s.Deploy(testnode.Rollout{Old: old, Stop: func(wave []int) { s.stop(wave[0]) }, Start: func(wave []int) {
+		host := firstHost + slices.Index(old, wave[0])
+		s.serve(host, config(host))
+	}})
 }

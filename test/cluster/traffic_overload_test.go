@@ -8,9 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
@@ -34,7 +32,7 @@ func TestSilentOwnersGetFewPackets(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		},
 		"unreachable": func(b *testbed) {
-			b.servers(3, b.Net.Isolate)
+			b.Isolate(1, 2, 3)
 			time.Sleep(time.Second)
 		},
 	}
@@ -50,9 +48,9 @@ func TestSilentOwnersGetFewPackets(t *testing.T) {
 							faults[name](b)
 						}
 					})
-					expect.InRange(b.t, "packets/s", got.packets, 0, 5*healthy.packets)
-					expect.InRange(b.t, "median take", got.median, 0, 5*time.Millisecond)
-					expect.InRange(b.t, "longest take", got.longest, 0, 250*time.Millisecond)
+					expect.InRange(b.T, "packets/s", got.packets, 0, 5*healthy.packets)
+					expect.InRange(b.T, "median take", got.median, 0, 5*time.Millisecond)
+					expect.InRange(b.T, "longest take", got.longest, 0, 250*time.Millisecond)
 					b.Net.Heal()
 					within := 5 * time.Second
 					if name == "unreachable" { // gossip can take 8 s to settle a suspicion, and may drop a member meanwhile
@@ -107,9 +105,9 @@ func TestAnOverloadIsShedToTheFallback(t *testing.T) {
 					time.Sleep(c.lasts)
 				})
 				requests := float64(30 + b.stateful*b.nodeCapacity()*c.percent/100/testbedInstances)
-				expect.InRange(b.t, "packets per request", got.packets/requests, 0, 1)
-				expect.InRange(b.t, "median take", got.median, 0, 5*time.Millisecond)
-				expect.InRange(b.t, "longest take", got.longest, 0, longestTake)
+				expect.InRange(b.T, "packets per request", got.packets/requests, 0, 1)
+				expect.InRange(b.T, "median take", got.median, 0, 5*time.Millisecond)
+				expect.InRange(b.T, "longest take", got.longest, 0, longestTake)
 				b.recovers(c.recovery, healthy, api, daily)
 			})
 		})
@@ -121,7 +119,7 @@ func TestLongerCallsHaveABoundInAnOverload(t *testing.T) {
 	scale.SkipIfSmall(t)
 	ctx := context.Background()
 	request := func(b *testbed, host int, limit, key string) jatah.Request {
-		return jatah.Request{Limiter: limittest.Resolve(b.Node(host), limit), Key: key, Cost: 1}
+		return jatah.Request{Limiter: b.Limiter(host, limit), Key: key, Cost: 1}
 	}
 	calls := []struct {
 		name string
@@ -129,13 +127,13 @@ func TestLongerCallsHaveABoundInAnOverload(t *testing.T) {
 		call func(b *testbed, host int, user string) (ok bool)
 	}{
 		{"a login that is refunded", 3 * longestTake, func(b *testbed, host int, user string) bool {
-			login := limittest.Resolve(b.Node(host), "login")
+			login := b.Limiter(host, "login")
 			ok := login.Take(ctx, user, 1).OK
 			login.Refund(ctx, user, 1) // it fails if the owner may have applied it
 			return ok
 		}},
 		{"a take under a parent", longestTake, func(b *testbed, host int, user string) bool {
-			return limittest.Resolve(b.Node(host), "customer").Take(ctx, user, 1).OK
+			return b.Limiter(host, "customer").Take(ctx, user, 1).OK
 		}},
 		{"a take-all that is rolled back", 2 * longestTake, func(b *testbed, host int, user string) bool {
 			spent := request(b, host, "login", "spent-"+user)
@@ -176,7 +174,7 @@ func TestLongerCallsHaveABoundInAnOverload(t *testing.T) {
 		}
 		for _, c := range calls {
 			t.Logf("%s: longest %v", c.name, longest[c.name].Round(time.Millisecond))
-			expect.InRange(b.t, c.name, longest[c.name], 0, c.most)
+			expect.InRange(b.T, c.name, longest[c.name], 0, c.most)
 		}
 	})
 }
@@ -190,11 +188,11 @@ func TestAJoinInAnOverloadHasABound(t *testing.T) {
 		defer b.overload(150)()
 		time.Sleep(time.Second)
 		got := b.measure("join", func() {
-			b.Open(b.size+1, testnode.Config{Limits: testbedLimits, Profile: "lan", Join: []string{testnode.Addr(1)}})
+			b.Open(b.size+1, testnode.Config{Limits: testbedLimits, Profile: "lan", Join: testnode.Addrs(1)})
 			time.Sleep(scale.Pick(3*time.Second, 15*time.Second))
 		})
-		expect.Equal(b.t, "stateful members", len(testnode.Internal(b.Node(1)).Engine().Health().Members), 4)
-		expect.InRange(b.t, "longest take", got.longest, 0, longestTakeInChange)
+		expect.Equal(b.T, "stateful members", len(testnode.Internal(b.Node(1)).Engine().Health().Members), 4)
+		expect.InRange(b.T, "longest take", got.longest, 0, longestTakeInChange)
 	})
 }
 
@@ -204,17 +202,14 @@ func TestASlowInstanceDelaysNoOther(t *testing.T) {
 	scale.SkipIfSmall(t)
 	t.Parallel()
 	slowDown := func(b *testbed) {
-		for from := 1; from <= b.size; from++ {
-			late := simnet.Conditions{DelayMin: 280 * time.Millisecond, DelayMax: 300 * time.Millisecond}
-			expect.Equal(b.t, "error", b.Net.SetLink(testnode.Addr(from), testnode.Addr(b.instance(0)), late), nil)
-		}
+		b.DelayTo(b.instance(0), testnode.Hosts(1, b.size), 280*time.Millisecond, 300*time.Millisecond)
 	}
 	// takes sends one take to a healthy instance every 30 ms, while all instances keep asking for allowances.
 	takes := func(b *testbed, n int, limit string, cost int64) func() {
 		return func() {
 			var calls sync.WaitGroup
 			for i := range n {
-				calls.Go(func() { limittest.Resolve(b.Node(b.instance(i)), "api").Take(b.t.Context(), fmt.Sprint("user", i), 1) })
+				calls.Go(func() { b.Take(b.instance(i), "api", fmt.Sprint("user", i), 1) })
 				calls.Go(func() { b.take(b.instance(1+i%(testbedInstances-1)), limit, fmt.Sprint("key", n, i), cost) })
 				time.Sleep(30 * time.Millisecond)
 			}
@@ -223,11 +218,11 @@ func TestASlowInstanceDelaysNoOther(t *testing.T) {
 	}
 	story := func(b *testbed) {
 		slowDown(b)
-		expect.InRange(b.t, "longest take at first", b.measure("at first", takes(b, 200, "api", 51)).longest, 0, longestTake)
-		expect.InRange(b.t, "longest take with a recall", b.measure("recalls", takes(b, 100, "api", 51)).longest, 0,
+		expect.InRange(b.T, "longest take at first", b.measure("at first", takes(b, 200, "api", 51)).longest, 0, longestTake)
+		expect.InRange(b.T, "longest take with a recall", b.measure("recalls", takes(b, 100, "api", 51)).longest, 0,
 			50*time.Millisecond)
-		b.Net.Isolate(testnode.Addr(2))
-		expect.InRange(b.t, "longest take in a failover", b.measure("failover", takes(b, 99, "daily", 1)).longest, 0,
+		b.Isolate(2)
+		expect.InRange(b.T, "longest take in a failover", b.measure("failover", takes(b, 99, "daily", 1)).longest, 0,
 			110*time.Millisecond)
 	}
 	t.Run("turns slow", func(t *testing.T) { inTestbed(t, withServers, story) })
@@ -242,11 +237,7 @@ func TestBusyOwnersDenyNobody(t *testing.T) {
 			inTestbed(t, withServers, func(b *testbed) {
 				b.capacity.Store(&capacity{15000, time.Second})
 				b.measure("batches", func() {
-					var callers sync.WaitGroup
-					for i := range 3 {
-						callers.Go(func() { b.sendBatches(b.instance(i), limit, scale.Pick(4, 20)) })
-					}
-					callers.Wait()
+					testnode.Concurrently(3, func(i int) { b.sendBatches(b.instance(i), limit, scale.Pick(4, 20)) })
 				})
 			})
 		})
@@ -255,13 +246,13 @@ func TestBusyOwnersDenyNobody(t *testing.T) {
 
 // sendBatches sends batches of 1,000 new keys, one after the other.
 func (b *testbed) sendBatches(host int, limit string, batches int) {
-	l := limittest.Resolve(b.Node(host), limit)
+	l := b.Limiter(host, limit)
 	for batch := range batches {
 		requests := make([]jatah.Request, 1000)
 		for i := range requests {
 			requests[i] = jatah.Request{Limiter: l, Key: fmt.Sprint(host, "-", batch, "-", i), Cost: 1}
 		}
 		began := time.Now()
-		b.record(began, b.Node(host).Batch(context.Background(), requests)...)
+		b.load.Record(began, b.Node(host).Batch(context.Background(), requests)...)
 	}
 }

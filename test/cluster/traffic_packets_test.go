@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -44,9 +43,7 @@ func TestPacketsByRequestRate(t *testing.T) {
 		{0, 3, jatah.Auto, 100, 96, 0},
 		{0, 3, jatah.Auto, 1000, 192, 0},
 	}...) {
-		t.Run(fmt.Sprintf("%d+%d,%v,rate=%d", row.servers, row.instances, row.mode, row.rate), func(t *testing.T) {
-			synctest.Test(t, row.check)
-		})
+		simulateCase(t, fmt.Sprintf("%d+%d,%v,rate=%d", row.servers, row.instances, row.mode, row.rate), row.check)
 	}
 }
 
@@ -56,32 +53,24 @@ func (row packetRow) check(t *testing.T) {
 	c := testnode.StartFleet(t, scale.FirstSeed(), row.servers, row.instances, []jatah.Limit{limit})
 	end := time.Now().Add(warmUp + span)
 	users := max(50_000, 30*row.rate) // so that each stays far below the limit
-	var load sync.WaitGroup
-	var waited, denied atomic.Int64
-	for i, node := range c.Nodes()[row.servers:] {
-		api, _ := node.Lookup("api")
+	var senders sync.WaitGroup
+	var load testnode.Load
+	for i, api := range c.Route("api").Limiters {
 		rng := rand.New(rand.NewPCG(1, uint64(i))) // fixed, because the bounds depend on the number of requests
-		load.Go(func() {
+		senders.Go(func() {
 			for row.rate > 0 && time.Now().Before(end) {
-				time.Sleep(time.Duration(rng.ExpFloat64() * float64(time.Second) / float64(row.rate)))
-				key, began := fmt.Sprint("user-", rng.IntN(users)), time.Now()
-				load.Go(func() {
-					if !api.Take(t.Context(), key, 1).OK {
-						denied.Add(1)
-					}
-					if time.Since(began) > 0 {
-						waited.Add(1)
-					}
-				})
+				time.Sleep(testnode.Poisson(rng, float64(row.rate)))
+				key := fmt.Sprint("user-", rng.IntN(users))
+				load.Go(func() jatah.Decision { return api.Take(t.Context(), key, 1) })
 			}
 		})
 	}
 	time.Sleep(warmUp)
-	waited.Store(0)
-	before := c.Net.Stats()
+	early, before := load.Flush(), c.Net.Stats()
 	time.Sleep(span)
 	after := c.Net.Stats()
-	load.Wait()
+	senders.Wait()
+	calls := load.Wait()
 
 	all := float64(after.Packets-before.Packets) / span.Seconds()
 	ofInstances := all
@@ -92,17 +81,16 @@ func (row packetRow) check(t *testing.T) {
 	t.Logf("packets a second: %.1f per instance, %.1f among the servers", perInstance, amongServers)
 	expect.InRange(t, "packets a second per instance", perInstance, 0, row.perInstance)
 	expect.InRange(t, "packets a second among the servers", amongServers, 0, row.amongServers)
-	expect.Equal(t, "denials", denied.Load(), 0)
+	expect.Equal(t, "denials", early.Denied()+calls.Denied(), 0)
 	if row.mode != jatah.Strict {
 		requests := float64(row.rate*row.instances) * span.Seconds()
-		expect.InRange(t, "requests that waited", float64(waited.Load()), 0, requests/100)
+		expect.InRange(t, "requests that waited", float64(calls.Waited()), 0, requests/100)
 	}
 }
 
 // Timers cannot be observed from outside, but their packets can: heartbeats, lease renewals and pulls.
 func TestAnIdleInstanceSendsOnlyWithItsTick(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		c := testnode.StartFleet(t, scale.FirstSeed(), 1, 1, nil)
 		c.SetConditions(simnet.Conditions{}) // so that responses come in the same moment
 		time.Sleep(5 * time.Second)
@@ -125,8 +113,7 @@ func TestAnIdleInstanceSendsOnlyWithItsTick(t *testing.T) {
 // the time in which its sessions expire.
 func TestAnIdleInstanceSleepsButDelaysNoDelta(t *testing.T) {
 	scale.SkipIfShort(t)
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		c := testnode.StartFleet(t, scale.FirstSeed(), 1, 1, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(10_000)}})
 		atServer, _ := c.Nodes()[0].Lookup("api")
 		api, _ := c.Nodes()[1].Lookup("api")

@@ -2,14 +2,11 @@ package cluster_test
 
 import (
 	"fmt"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
@@ -31,16 +28,10 @@ func (f quotaFleet) run(t *testing.T, story func(*testing.T, quotaFleet)) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(f.startsAt)
 		f.Cluster = testnode.NewCluster(t, scale.FirstSeed())
-		f.SetConditions(simnet.Conditions{DelayMin: 300 * time.Microsecond, DelayMax: 700 * time.Microsecond})
+		f.SetDelay(300*time.Microsecond, 700*time.Microsecond)
 		servers := testnode.Addrs(quotaServers)
-		for i := 1; i <= quotaServers; i++ {
-			f.Open(i, testnode.Config{Join: servers, Expect: quotaServers, Limits: f.limits, MaxMemory: f.serverMemory})
-		}
-		testnode.WaitReady(t, f.Nodes()...)
-		for i := 1; i <= f.instances; i++ {
-			f.Open(quotaServers+i, testnode.Config{Servers: servers, Limits: f.limits, MaxMemory: f.instanceMemory})
-		}
-		testnode.WaitReady(t, f.Nodes()...)
+		f.Add(quotaServers, testnode.Config{Join: servers, Expect: quotaServers, Limits: f.limits, MaxMemory: f.serverMemory})
+		f.Serve(f.Add(f.instances, testnode.Config{Servers: servers, Limits: f.limits, MaxMemory: f.instanceMemory})...)
 		time.Sleep(8 * time.Second)
 		story(t, f)
 	})
@@ -49,58 +40,32 @@ func (f quotaFleet) run(t *testing.T, story func(*testing.T, quotaFleet)) {
 func customerKey(i int) string { return fmt.Sprintf("customer-%011d", i) }
 
 // fleetLimit is one limit at each instance.
-type fleetLimit struct {
-	t        *testing.T
-	limiters []*jatah.Limiter
-}
+type fleetLimit struct{ testnode.Route }
 
-func (f quotaFleet) replicas(t *testing.T, limit string) fleetLimit {
-	r := fleetLimit{t: t}
-	for _, node := range f.Nodes()[quotaServers:] {
-		r.limiters = append(r.limiters, limittest.Resolve(node, limit))
-	}
-	return r
-}
+func (f quotaFleet) replicas(limit string) fleetLimit { return fleetLimit{f.Route(limit)} }
 
 // withDaily returns the limit under a quota that comes with each request.
 func (r fleetLimit) withDaily(tokens int64) fleetLimit {
-	with := fleetLimit{t: r.t}
-	for _, l := range r.limiters {
-		l, err := l.With(jatah.Quota{Rate: jatah.PerDay(tokens)})
-		if err != nil {
-			r.t.Fatal(err)
-		}
-		with.limiters = append(with.limiters, l)
-	}
-	return with
-}
-
-// take sends a request to the replica whose turn it is.
-func (r fleetLimit) take(turn int, key string, cost int64) jatah.Decision {
-	return r.limiters[turn%len(r.limiters)].Take(r.t.Context(), key, cost)
+	return fleetLimit{r.With(jatah.Quota{Rate: jatah.PerDay(tokens)})}
 }
 
 // serve takes once for each of so many customers, 20,000 times a second. Customer i has the turn i+shift.
 func (r fleetLimit) serve(customers int, cost int64, shift int) {
 	const callers, period = 100, 5 * time.Millisecond
-	var all sync.WaitGroup
-	for first := range callers {
-		all.Go(func() {
-			for i := first; i < customers; i += callers {
-				due := time.After(period)
-				r.take(i+shift, customerKey(i), cost)
-				<-due
-			}
-		})
-	}
-	all.Wait()
+	testnode.Concurrently(callers, func(first int) {
+		for i := first; i < customers; i += callers {
+			due := time.After(period)
+			r.Take(i+shift, customerKey(i), cost)
+			<-due
+		}
+	})
 }
 
 // serveVisitors sends requests of new keys for some seconds. The replicas then have allowances, and the owners' posts.
 func (r fleetLimit) serveVisitors(seconds int) {
 	for range 4 * seconds {
-		for i := range 12 * len(r.limiters) {
-			r.take(i, fmt.Sprint("visitor-", time.Now().UnixMilli(), "-", i), 1)
+		for i := range 12 * len(r.Limiters) {
+			r.Take(i, fmt.Sprint("visitor-", time.Now().UnixMilli(), "-", i), 1)
 		}
 		time.Sleep(time.Second / 4)
 	}

@@ -3,7 +3,6 @@ package cluster_test
 import (
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -14,8 +13,7 @@ import (
 
 // Each visitor makes one request, which refills in 0.6 s. There are ten times as many as the instance can store.
 func TestAnInstanceWithoutServersKeepsAdmittingNewVisitors(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		n := testnode.NewCluster(t, scale.FirstSeed()).Start(2, testnode.Config{Servers: testnode.Addrs(1), MaxKeys: 100,
 			Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}}})
 		api := limittest.Resolve(n, "api")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
@@ -20,11 +21,11 @@ func TestASmallQuotaCountsDown(t *testing.T) {
 	quarterHour := jatah.Limit{Name: "free", Rate: jatah.Per(100, 15*time.Minute)}
 	for _, limit := range scale.Rows(1, calendarDay("free", 500), quarterHour, calendarDay("free", 50)) {
 		quotaFleet{limits: []jatah.Limit{limit}, instances: scale.Pick(2, 12)}.run(t, func(t *testing.T, f quotaFleet) {
-			free := f.replicas(t, "free")
+			free := f.replicas("free")
 			free.serveVisitors(1)
 			for call := range int(limit.Rate.Count) + 5 {
 				left := limit.Rate.Count - 1 - int64(call)
-				if d := free.take(call, "acme", 1); d.OK != (left >= 0) || d.Remaining != max(0, left) {
+				if d := free.Take(call, "acme", 1); d.OK != (left >= 0) || d.Remaining != max(0, left) {
 					t.Fatalf("%v, call %d: got %v, want %d remaining", limit.Rate, call+1, d, max(0, left))
 				}
 				time.Sleep(time.Millisecond)
@@ -37,20 +38,16 @@ func TestAJobThatExitsKeepsTheUsageOfASmallQuota(t *testing.T) {
 	t.Parallel()
 	quotaFleet{limits: freeTier, instances: 2}.run(t, func(t *testing.T, f quotaFleet) {
 		const calls, job, other = 20, 0, 1
-		free := f.replicas(t, "free")
+		free := f.replicas("free")
 		for i := range calls {
-			free.take(job, customerKey(i), 1)
+			free.Take(job, customerKey(i), 1)
 			time.Sleep(2 * time.Millisecond)
 		}
 		f.Crash(quotaServers + 1 + job)
 		time.Sleep(10 * time.Second)
 		var counted int64
 		for i := range calls {
-			state, err := free.limiters[other].Peek(t.Context(), customerKey(i))
-			if err != nil {
-				t.Fatal(err)
-			}
-			counted += state.Spent
+			counted += limittest.Peek(t, free.Limiters[other], customerKey(i)).Spent
 		}
 		expect.Equal(t, "calls that have counted", counted, calls)
 	})
@@ -62,7 +59,7 @@ func TestTheMemoryOfASmallQuotaDoesNotGrowWithTheFleet(t *testing.T) {
 	quotaFleet{limits: freeTier, instances: 12}.run(t, func(t *testing.T, f quotaFleet) {
 		const customers = 1500
 		for shift := range f.instances { // each customer reaches each instance
-			f.replicas(t, "free").serve(customers, 1, shift)
+			f.replicas("free").serve(customers, 1, shift)
 		}
 		time.Sleep(time.Minute)
 		var used int64
@@ -78,7 +75,7 @@ func TestTheTrafficOfASmallQuotaDoesNotGrowWithTheFleet(t *testing.T) {
 	t.Parallel()
 	quotaFleet{limits: freeTier, instances: 60}.run(t, func(t *testing.T, f quotaFleet) {
 		const requests = 15_000
-		free := f.replicas(t, "free")
+		free := f.replicas("free")
 		free.serve(5000, 1, 0)
 		before := f.Net.Stats().Bytes
 		free.serve(requests, 1, 1)
@@ -94,13 +91,13 @@ func TestAFreeTierLeavesALargeQuotaLocal(t *testing.T) {
 	for _, free := range []int64{100, 500} {
 		limits := []jatah.Limit{calendarDay("free", free), calendarDay("paid", quota)}
 		quotaFleet{limits: limits, instances: 2, serverMemory: 16 << 20}.run(t, func(t *testing.T, f quotaFleet) {
-			f.replicas(t, "free").serve(40_000, free/2+1, 0)
-			paid := f.replicas(t, "paid")
+			f.replicas("free").serve(40_000, free/2+1, 0)
+			paid := f.replicas("paid")
 			paid.serve(customers, cost, 0)
 			paid.serveVisitors(1)
 			var got balances
 			for i := range customers {
-				got.add(paid.take(i+1, customerKey(i), 1), quota-cost-1, quota)
+				got.add(paid.Take(i+1, customerKey(i), 1), quota-cost-1, quota)
 				time.Sleep(25 * time.Millisecond)
 			}
 			expect.Equal(t, fmt.Sprint("paying customers beside ", free, "/day"), got, balances{})
@@ -114,19 +111,11 @@ func TestASmallRaiseOfASpentQuotaIsExact(t *testing.T) {
 	for _, algorithm := range scale.Rows(1, jatah.FixedWindow, jatah.TokenBucket, jatah.SlidingWindow) {
 		limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(500), Algorithm: algorithm}}
 		quotaFleet{limits: limits, instances: 3, startsAt: time.Hour}.run(t, func(t *testing.T, f quotaFleet) {
-			api := f.replicas(t, "api")
-			for call := range 500 {
-				api.take(call, "acme", 1)
-			}
+			api := f.replicas("api")
+			api.Send("acme", 500, 0)
 			api = api.withDaily(600)
 			api.serveVisitors(3)
-			passed := 0
-			for call := range 300 {
-				if api.take(call, "acme", 1).OK {
-					passed++
-				}
-			}
-			expect.Equal(t, fmt.Sprint(algorithm, ": calls that have passed"), passed, 100)
+			expect.Equal(t, fmt.Sprint(algorithm, ": calls that have passed"), api.Send("acme", 300, 0).Allowed(), 100)
 		})
 	}
 }

@@ -7,11 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/ring"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
@@ -41,8 +39,7 @@ func TestAStallingHostDeniesNobody(t *testing.T) {
 	for _, size := range scale.NightRows(1, 5, 2, 3, 9, 30) {
 		for _, isLeader := range scale.NightRows(1, true, false) {
 			t.Run(fmt.Sprintf("%d nodes, leader %v", size, isLeader), func(t *testing.T) {
-				t.Parallel()
-				synctest.Test(t, func(t *testing.T) { playStalls(t, size, isLeader, stalls) })
+				simulate(t, func(t *testing.T) { playStalls(t, size, isLeader, stalls) })
 			})
 		}
 	}
@@ -52,15 +49,13 @@ func playStalls(t *testing.T, size int, isLeader bool, stalls []time.Duration) {
 	c := testnode.StartCluster(t, size, testnode.Config{Limits: append(slices.Clone(pageLimits),
 		jatah.Limit{Name: "parent", Rate: jatah.PerSecond(1000)},
 		jatah.Limit{Name: "quota", Rate: jatah.Per(stallQuota, 365*24*time.Hour)})})
-	c.SetConditions(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
+	c.SetDelay(250*time.Microsecond, 500*time.Microsecond)
 	var names []string
 	for _, n := range c.Nodes() {
 		names = append(names, n.Name())
 	}
 	placed, err := ring.New(testnode.Internal(c.Node(1)).Engine().Ring(), names)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for round, stall := range stalls {
 		time.Sleep(pageGap)
 		nodes := c.Nodes()
@@ -83,12 +78,7 @@ func playStalls(t *testing.T, size int, isLeader bool, stalls []time.Duration) {
 					loadPage(t, &users, n, l.Name, key)
 					loadPage(t, &users, n, l.Name, keyOwnedBy(placed, l.Name, key, slow))
 				}
-				quota, _ := n.Lookup("quota")
-				for range 30 {
-					if quota.Take(t.Context(), greedy, 1).OK {
-						passed.Add(1)
-					}
-				}
+				passed.Add(int64(testnode.RouteTo(t, limittest.Resolve(n, "quota")).Send(greedy, 30, 0).Allowed()))
 			})
 		}
 		c.Net.Pause(testnode.Addr(i + 1))

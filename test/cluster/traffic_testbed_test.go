@@ -6,11 +6,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -38,12 +36,11 @@ var testbedLimits = []jatah.Limit{
 // nodes.
 type testbed struct {
 	*testnode.Cluster
-	t              *testing.T
 	size, stateful int
 	capacity       atomic.Pointer[capacity] // nil: unlimited
+	load           testnode.Load
 
 	mu       sync.Mutex
-	calls    []timedCall
 	admitted map[string]int64 // by key of the limit "daily"
 }
 
@@ -152,33 +149,30 @@ func (s queuedStream) Read(b []byte) (int, error) {
 // inTestbed runs a story in virtual time. prepare may change the network before any node starts.
 func inTestbed(t *testing.T, shape topology, story func(*testbed), prepare ...func(*testbed)) {
 	scale.SkipIfShort(t)
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		b := &testbed{Cluster: testnode.NewCluster(t, scale.FirstSeed()), t: t, size: shape.size, stateful: shape.stateful,
+	simulate(t, func(t *testing.T) {
+		b := &testbed{Cluster: testnode.NewCluster(t, scale.FirstSeed()), size: shape.size, stateful: shape.stateful,
 			admitted: map[string]int64{}}
-		b.SetConditions(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
+		b.SetDelay(250*time.Microsecond, 500*time.Microsecond)
 		for _, change := range prepare {
 			change(b)
 		}
-		for host := 1; host <= b.size; host++ {
-			b.open(host)
-			time.Sleep(137 * time.Millisecond) // so that the nodes do not tick together
-		}
-		testnode.WaitReady(t, b.Nodes()...)
+		b.Configure, b.Gap = b.configure, 137*time.Millisecond
+		b.Add(b.size, testnode.Config{})
+		b.Configure = nil
 		time.Sleep(3 * time.Second)
 		story(b)
 	})
 }
 
-func (b *testbed) open(host int) {
+func (b *testbed) configure(host int, cfg *testnode.Config) {
 	if host > b.stateful {
-		b.Open(host, testnode.Config{Servers: testnode.Addrs(3)})
+		cfg.Servers = testnode.Addrs(3)
 		return
 	}
-	queued := &queuedTransport{Transport: testnode.Transport(b.t, b.Net, testnode.Addr(host)), capacity: &b.capacity,
+	queued := &queuedTransport{Transport: testnode.Transport(b.T, b.Net, testnode.Addr(host)), capacity: &b.capacity,
 		packets: make(chan *memberlist.Packet, 4096), streams: make(chan net.Conn, 4096)}
-	go queued.run(b.t.Context())
-	b.Open(host, testnode.Config{Limits: testbedLimits, Profile: "lan", Join: testnode.Addrs(3), Transport: queued})
+	go queued.run(b.T.Context())
+	*cfg = testnode.Config{Limits: testbedLimits, Profile: "lan", Join: testnode.Addrs(3), Transport: queued}
 }
 
 // instance returns the host of the i-th instance, from 0.
@@ -191,24 +185,9 @@ func (b *testbed) servers(n int, do func(address string)) {
 	}
 }
 
-type timedCall struct {
-	jatah.Decision
-	took time.Duration
-}
-
-func (b *testbed) record(began time.Time, decisions ...jatah.Decision) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, d := range decisions {
-		b.calls = append(b.calls, timedCall{d, time.Since(began)})
-	}
-}
-
 // take records a take that has no deadline.
 func (b *testbed) take(host int, limit, key string, cost int64) jatah.Decision {
-	began := time.Now()
-	d := limittest.Resolve(b.Node(host), limit).Take(context.Background(), key, cost)
-	b.record(began, d)
+	d := b.load.Do(func() jatah.Decision { return b.Limiter(host, limit).Take(context.Background(), key, cost) })
 	if d.OK && limit == "daily" {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -224,19 +203,11 @@ func (b *testbed) offer(limit string, perSecond, users int) (stop func()) {
 
 // arrive lets random users call random instances, until stop is called. stop waits for the calls.
 func (b *testbed) arrive(perSecond, users int, call func(host int, user string)) (stop func()) {
-	var calls sync.WaitGroup
-	var stopped atomic.Bool
-	calls.Go(func() {
-		for r := rand.New(rand.NewPCG(scale.FirstSeed(), uint64(perSecond))); !stopped.Load(); {
-			host, user := b.instance(r.IntN(testbedInstances)), fmt.Sprint("user", r.IntN(users))
-			calls.Go(func() { call(host, user) })
-			time.Sleep(time.Duration(r.ExpFloat64() * float64(time.Second) / float64(perSecond)))
-		}
+	r := rand.New(rand.NewPCG(scale.FirstSeed(), uint64(perSecond)))
+	return b.Arrive(func() (func(), time.Duration) {
+		host, user := b.instance(r.IntN(testbedInstances)), fmt.Sprint("user", r.IntN(users))
+		return func() { call(host, user) }, testnode.Poisson(r, float64(perSecond))
 	})
-	return func() {
-		stopped.Store(true)
-		calls.Wait()
-	}
 }
 
 // A phase describes the calls that have ended in a period.
@@ -248,34 +219,20 @@ type phase struct {
 
 // measure describes the calls that end while run runs. None of them may be denied.
 func (b *testbed) measure(name string, run func()) (p phase) {
-	b.t.Helper()
+	b.T.Helper()
 	began, sent := time.Now(), b.packetsSent()
 	run()
 	p.packets = float64(b.packetsSent()-sent) / testbedInstances / time.Since(began).Seconds()
-
-	b.mu.Lock()
-	calls := b.calls
-	b.calls = nil
-	b.mu.Unlock()
-	denied := 0
-	for _, c := range calls {
-		if limittest.IsFallback(c.Source) {
-			p.fallback += 100 / float64(len(calls))
-		}
-		if !c.OK {
-			denied++
-		}
-	}
-	slices.SortFunc(calls, func(x, y timedCall) int { return int(x.took - y.took) })
-	p.median, p.longest = calls[len(calls)/2].took, calls[len(calls)-1].took
-	b.t.Logf("%-9s %4.0f packets/s, %5.1f%% by fallback, median %v, longest %v", name, p.packets, p.fallback,
+	calls := b.load.Flush()
+	p.fallback, p.median, p.longest = calls.Percent(calls.ByFallback()), calls.Median(), calls.Longest()
+	b.T.Logf("%-9s %4.0f packets/s, %5.1f%% by fallback, median %v, longest %v", name, p.packets, p.fallback,
 		p.median.Round(time.Millisecond), p.longest.Round(time.Millisecond))
-	expect.Equal(b.t, name+": calls denied", denied, 0)
+	expect.Equal(b.T, name+": calls denied", calls.Denied(), 0)
 	return p
 }
 
 func (b *testbed) measureFor(name string, d time.Duration) phase {
-	b.t.Helper()
+	b.T.Helper()
 	return b.measure(name, func() { time.Sleep(d) })
 }
 
@@ -291,19 +248,19 @@ func (b *testbed) packetsSent() (sum uint64) {
 // recovers checks that the testbed is as healthy as before within a time. It then stops the users, and checks that the
 // owners have counted each daily token exactly once.
 func (b *testbed) recovers(within time.Duration, healthy phase, stops ...func()) {
-	b.t.Helper()
+	b.T.Helper()
 	b.measureFor("recovery", within)
 	after := b.measureFor("after", 2*time.Second)
-	expect.Equal(b.t, "percent by fallback afterwards", after.fallback, 0)
-	expect.InRange(b.t, "packets/s afterwards", after.packets, 0, 1.5*healthy.packets)
-	expect.InRange(b.t, "longest take afterwards", after.longest, 0, 50*time.Millisecond)
+	expect.Equal(b.T, "percent by fallback afterwards", after.fallback, 0)
+	expect.InRange(b.T, "packets/s afterwards", after.packets, 0, 1.5*healthy.packets)
+	expect.InRange(b.T, "longest take afterwards", after.longest, 0, 50*time.Millisecond)
 	for _, stop := range stops {
 		stop()
 	}
 	b.capacity.Store(nil)
 	time.Sleep(time.Second)
 	for key, tokens := range b.admitted {
-		expect.Equal(b.t, "daily tokens of "+key, limittest.Peek(b.t, limittest.Resolve(b.Node(1), "daily"), key).Spent,
+		expect.Equal(b.T, "daily tokens of "+key, limittest.Peek(b.T, b.Limiter(1, "daily"), key).Spent,
 			tokens)
 	}
 }

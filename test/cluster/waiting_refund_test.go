@@ -75,9 +75,7 @@ func TestTheFallbackNamesNoOldWaitAfterAReset(t *testing.T) {
 		owner := cc.Owner("k")
 		l := cc.Others(owner)[0].Limiter()
 		limittest.Drain(l, "k")
-		if err := owner.Limiter().Reset(context.Background(), "k"); err != nil {
-			t.Fatal(err)
-		}
+		must(t, owner.Limiter().Reset(context.Background(), "k"))
 		owner.Die()
 		limittest.WantOK(t, "a take without the owner", l.Take(context.Background(), "k", 1))
 	})
@@ -93,9 +91,7 @@ func TestAResetFillsTheShareOfEachNode(t *testing.T) {
 					h.Limiter().Take(cc.T.Context(), "k", 1)
 				}
 			}
-			if err := resetter.Limiter().Reset(cc.T.Context(), "k"); err != nil {
-				t.Fatal(err)
-			}
+			must(t, resetter.Limiter().Reset(cc.T.Context(), "k"))
 			for _, h := range cc.Hosts {
 				if d := h.Limiter().Take(cc.T.Context(), "k", 3); !d.OK || d.Remaining != 0 {
 					t.Errorf("%s, after a reset at %s: %v", h.Name, resetter.Name, d)

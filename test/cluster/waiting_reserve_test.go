@@ -14,13 +14,8 @@ import (
 
 // onThreePeers runs f in virtual time with the Limiters that three peers have for the first of the limits.
 func onThreePeers(t *testing.T, limits []jatah.Limit, f func(t *testing.T, at []*jatah.Limiter)) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		var at []*jatah.Limiter
-		for _, n := range testnode.StartFleet(t, 1, 0, 3, limits).Nodes() {
-			at = append(at, limittest.Resolve(n, limits[0].Name))
-		}
-		f(t, at)
+	simulate(t, func(t *testing.T) {
+		f(t, testnode.StartFleet(t, 1, 0, 3, limits).Route(limits[0].Name).Limiters)
 	})
 }
 
@@ -93,22 +88,12 @@ func TestReserveWithoutDelayIsAsLocalAsTake(t *testing.T) {
 
 var tenASecond = jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 20}
 
-// keysOf returns n keys of the limit "api" that the first node of a cluster owns.
-func keysOf(c *testnode.Cluster, n int) (keys []string) {
-	for i := 0; len(keys) < n; i++ {
-		if key := fmt.Sprint("user", i); limittest.OwnerOf(c.Node(1), "api", key) == "n1" {
-			keys = append(keys, key)
-		}
-	}
-	return keys
-}
-
 // awayFromTheOwner runs f in virtual time with the limit "api" at the second of three peers, and a key of the first.
 func awayFromTheOwner(t *testing.T, limit jatah.Limit,
 	f func(t *testing.T, c *testnode.Cluster, l *jatah.Limiter, key string)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartFleet(t, 1, 0, 3, []jatah.Limit{limit})
-		f(t, c, limittest.Resolve(c.Node(2), "api"), keysOf(c, 1)[0])
+		f(t, c, c.Limiter(2, "api"), keysOf(c.Node(1), "user", 1)[0])
 	})
 }
 
@@ -173,7 +158,7 @@ func TestARefundEndsTheCachedDenialOfReserve(t *testing.T) {
 			l.Reserve(t.Context(), key, 1, time.Second)
 		}
 		time.Sleep(2 * time.Second)
-		limittest.Resolve(c.Node(3), "api").Refund(t.Context(), key, 1)
+		c.Limiter(3, "api").Refund(t.Context(), key, 1)
 		limittest.WantOK(t, "after a refund at another node", l.Reserve(t.Context(), key, 1, time.Second))
 	})
 }
@@ -181,7 +166,7 @@ func TestARefundEndsTheCachedDenialOfReserve(t *testing.T) {
 func TestReserveServesAUserWithinTheLimitAtAnIsolatedNode(t *testing.T) {
 	t.Parallel()
 	awayFromTheOwner(t, tenASecond, func(t *testing.T, c *testnode.Cluster, l *jatah.Limiter, key string) {
-		c.Net.Isolate(testnode.Addr(2))
+		c.Isolate(2)
 		defer c.Net.Heal()
 		time.Sleep(5 * time.Second)
 		for i := range 50 {
