@@ -32,7 +32,6 @@ func wantMonth(t *testing.T, what string, left int64, reset time.Duration, wantL
 }
 
 func TestAnOverrideReplacesThePlanAndTheQuotaOfARequest(t *testing.T) {
-	t.Parallel()
 	raise, own := jatah.Override{Rate: limittest.Monthly(2000)}, jatah.Quota{Rate: limittest.Monthly(7000)}
 	cases := []struct {
 		plan     string
@@ -46,7 +45,7 @@ func TestAnOverrideReplacesThePlanAndTheQuotaOfARequest(t *testing.T) {
 		{"", own, jatah.Override{Plan: "big"}, 9000},
 		{"", jatah.Quota{}, jatah.Override{Plan: "pro"}, 5000},
 	}
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		limit := monthlyTokens()
 		limit.Mode = jatah.Strict // so that each balance is exact at once
 		for i, c := range cases {

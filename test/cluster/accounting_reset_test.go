@@ -3,7 +3,6 @@ package cluster_test
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -26,11 +25,10 @@ type resetScene struct {
 // inResetScenes runs a story on a node that runs alone, and on each of three peers, of which one owns the key. It does
 // so under a window that awaits its backup, a window with allowances, and a bucket.
 func inResetScenes(t *testing.T, story func(s resetScene)) {
-	t.Parallel()
 	lenient := dollars
 	lenient.Name, lenient.Fallback = "lenient", jatah.FallbackLocal
 	limits := []jatah.Limit{dollars, lenient, {Name: "bucket", Rate: jatah.PerHour(1), Burst: 100_000}}
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		cfg := testnode.Config{Limits: limits}
 		nodes := append(testnode.StartCluster(t, 3, cfg).Nodes(), testnode.Start(t, cfg))
 		time.Sleep(3 * time.Second)

@@ -49,8 +49,7 @@ func (h pipeHandler) Handle(ctx context.Context, r slog.Record) error {
 }
 
 func TestABlockedLogStallsNeitherAJoinNorClose(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		var log pipe
 		defer log.read()
 		c := testnode.NewCluster(t, 1)
@@ -77,10 +76,8 @@ func TestABlockedLogStallsNeitherAJoinNorClose(t *testing.T) {
 		expect.Equal(t, "Publish has returned before its audit line", published.Load(), false)
 		l.Take(t.Context(), "k", 10)
 		expect.Equal(t, "Close reports the records that it gives up", n.Close() != nil, true)
-		if took := time.Since(began); took > 15*time.Second {
-			t.Errorf("the restart and Close took %v", took)
-		}
-		left := limittest.Peek(t, limittest.Resolve(c.Node(2), perDay.Name), "k").Remaining
+		expect.InRange(t, "the time of the restart and Close", time.Since(began), 0, 15*time.Second)
+		left := limittest.Peek(t, c.Limiter(2, perDay.Name), "k").Remaining
 		expect.Equal(t, "remaining at another node", left, 60)
 
 		log.read()
@@ -118,8 +115,7 @@ func TestCloseFailsOnlyIfABlockedLogLosesUsage(t *testing.T) {
 }
 
 func TestCloseWritesAllUsageToASlowLog(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		log := pipe{perLine: 100 * time.Millisecond}
 		n := testnode.Start(t, testnode.Config{Logger: log.logger(), LogUsage: true}, perDay)
 		const keys = 2000

@@ -2,7 +2,6 @@ package cluster_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -15,9 +14,7 @@ import (
 func takeInline(t *testing.T, n *jatah.Node, limit, key string, times int) {
 	t.Helper()
 	l, err := testnode.Internal(n).Resolve(limit)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for range times {
 		hybrid.Take(t.Context(), l, key, 1)
 	}
@@ -25,9 +22,7 @@ func takeInline(t *testing.T, n *jatah.Node, limit, key string, times int) {
 }
 
 func TestEachNodeExplainsAnInlineLimitAlike(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := threeNodes(t)
+	withCluster(t, 3, testnode.Config{}, func(t *testing.T, c *testnode.Cluster) {
 		takeInline(t, c.Node(2), "7/h", "solo", 20)
 		want := explainOne(t, c.Node(2), "solo")
 		expect.Has(t, "at n2", want, expect.Values{"Verdict": inspect.VerdictDenied, "Denials": 13, "Spent": 7})
@@ -46,8 +41,7 @@ func TestEachNodeExplainsAnInlineLimitAlike(t *testing.T) {
 
 // Only n2 knows of the child.
 func TestEachNodeKnowsThatATotalIsShared(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		c := threeNodes(t, jatah.Limit{Name: "total", Rate: jatah.PerHour(10)})
 		takeInline(t, c.Node(2), "100/h,parent=total", "ada", 3)
 		denialsOf(t, c.Node(1), takeTarget{Limit: "total", Key: "direct"}, 1)
@@ -65,8 +59,7 @@ func TestEachNodeKnowsThatATotalIsShared(t *testing.T) {
 }
 
 func TestExplainNamesTheBlockOfAnyParent(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		n := testnode.Start(t, testnode.Config{}, jatah.Limit{Name: "total", Rate: jatah.PerHour(10)},
 			jatah.Limit{Name: "region", Rate: jatah.PerHour(10), Parent: "total"},
 			jatah.Limit{Name: "tenant", Rate: jatah.PerHour(10), Parent: "region"})
@@ -80,8 +73,7 @@ func TestExplainNamesTheBlockOfAnyParent(t *testing.T) {
 }
 
 func TestALimitCountsTheDenialsOfItsParentApart(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		c := threeNodes(t, jatah.Limit{Name: "total", Rate: jatah.PerHour(10)},
 			jatah.Limit{Name: "tenant", Rate: jatah.PerHour(1000), Parent: "total"})
 		for _, n := range c.Nodes() {

@@ -2,16 +2,13 @@ package cluster_test
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"os"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/testlog"
 	"github.com/jatah-io/jatah/test/kit/testnode"
@@ -46,30 +43,20 @@ func (s *closeScene) instance() {
 
 func (s *closeScene) startOthers(count int) {
 	s.others = testnode.NewCluster(s.T, 1)
-	s.others.SetConditions(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: time.Millisecond})
-	for i := 1; i <= count; i++ {
-		s.others.Start(i, testnode.Config{Join: testnode.Addrs(1), Limits: []jatah.Limit{closeLimit}})
-	}
+	s.others.SetDelay(time.Millisecond, time.Millisecond)
+	s.others.Grow(count, testnode.Config{Join: testnode.Addrs(1), Limits: []jatah.Limit{closeLimit}})
 }
 
 func (s *closeScene) embed() {
-	var err error
-	if s.node, err = s.others.TryEmbed(closingHost, s.cfg); err != nil {
-		s.Fatal(err)
-	}
+	s.node = s.others.Embed(closingHost, s.cfg)
 	time.Sleep(5 * time.Second)
 	s.use()
 }
 
-func (s *closeScene) use() {
-	api, _ := s.node.Lookup("api")
-	for i := range 20 {
-		api.Take(s.Context(), fmt.Sprint("user-", i), 1)
-	}
-}
+func (s *closeScene) use() { s.others.Route("api", closingHost).Send("user-%d", 20, 0) }
 
 func (s *closeScene) isolate() {
-	s.others.Net.Isolate(testnode.Addr(closingHost))
+	s.others.Isolate(closingHost)
 	time.Sleep(5 * time.Second)
 	s.use()
 }
@@ -125,7 +112,7 @@ func TestCloseLogsWhatHasBecomeOfTheCounts(t *testing.T) {
 		// The silent peer owns no keys anymore, but gossip still lists it, so the notice of the leave times out.
 		"another peer is silent": {false, func(s *closeScene) {
 			s.peerOf(3)
-			s.others.Net.Isolate(testnode.Addr(3))
+			s.others.Isolate(3)
 			time.Sleep(2 * time.Second)
 		}, info, handedOver, false},
 		"peer that never joined": {true, func(s *closeScene) {
@@ -148,39 +135,37 @@ func TestCloseLogsWhatHasBecomeOfTheCounts(t *testing.T) {
 			s.use()
 		}, warn, outside, false},
 	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				var log testlog.Log
-				s := &closeScene{T: t, timeout: 5 * time.Second,
-					cfg: testnode.Config{Node: "app", Logger: log.Logger(), Limits: []jatah.Limit{closeLimit}}}
-				if c.hasState {
-					s.cfg.StateDir = t.TempDir()
-				}
-				c.prepare(s)
-				ctx, cancel := context.WithTimeout(t.Context(), s.timeout)
-				defer cancel()
-				if err := testnode.Internal(s.node).Shutdown(ctx); (err != nil) != c.fails {
-					t.Errorf("the error is %v, want one: %v", err, c.fails)
-				}
-				s.node.Close() // logs nothing more
+		simulateCase(t, name, func(t *testing.T) {
+			var log testlog.Log
+			s := &closeScene{T: t, timeout: 5 * time.Second,
+				cfg: testnode.Config{Node: "app", Logger: log.Logger(), Limits: []jatah.Limit{closeLimit}}}
+			if c.hasState {
+				s.cfg.StateDir = t.TempDir()
+			}
+			c.prepare(s)
+			ctx, cancel := context.WithTimeout(t.Context(), s.timeout)
+			defer cancel()
+			if err := testnode.Internal(s.node).Shutdown(ctx); (err != nil) != c.fails {
+				t.Errorf("the error is %v, want one: %v", err, c.fails)
+			}
+			s.node.Close() // logs nothing more
 
-				lines := 0
-				for _, level := range []slog.Level{info, warn, slog.LevelError} {
-					for _, r := range log.Find(level) {
-						if !strings.HasPrefix(r.Message, "closed") {
-							continue
-						}
-						lines++
-						if level != c.level || !strings.Contains(r.Message, c.want) {
-							t.Errorf("got %v %q, want %v with %q, in\n%s", level, r.Message, c.level, c.want, &log)
-						}
+			lines := 0
+			for _, level := range []slog.Level{info, warn, slog.LevelError} {
+				for _, r := range log.Find(level) {
+					if !strings.HasPrefix(r.Message, "closed") {
+						continue
+					}
+					lines++
+					if level != c.level || !strings.Contains(r.Message, c.want) {
+						t.Errorf("got %v %q, want %v with %q, in\n%s", level, r.Message, c.level, c.want, &log)
 					}
 				}
-				expect.Equal(t, "lines of Close", lines, 1)
-				if name == "another peer is silent" {
-					expect.Equal(t, "lines that name the silent peer", log.Count(info, "not_notified"), 1)
-				}
-			})
+			}
+			expect.Equal(t, "lines of Close", lines, 1)
+			if name == "another peer is silent" {
+				expect.Equal(t, "lines that name the silent peer", log.Count(info, "not_notified"), 1)
+			}
 		})
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -17,18 +16,15 @@ import (
 
 // startSixNodes starts the stateful nodes n1 to n3, and the instances on the hosts 4 to 6.
 func startSixNodes(t *testing.T, limits ...jatah.Limit) *testnode.Cluster {
-	c := testnode.StartCluster(t, 3, testnode.Config{Limits: limits})
-	for i := 4; i <= 6; i++ {
-		c.Start(i, testnode.Config{Servers: testnode.Addrs(3)})
-	}
+	c := threeNodes(t, limits...)
+	c.Grow(3, testnode.Config{Servers: testnode.Addrs(3)})
 	time.Sleep(5 * time.Second)
 	return c
 }
 
 func TestKilledInstancesRaiseNoAlarm(t *testing.T) {
 	scale.SkipIfShort(t)
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		c := startSixNodes(t, slowLimit)
 		spend(t, c.Node(5), "k", 7)
 		var observers sync.WaitGroup
@@ -67,8 +63,7 @@ func wantNoAlarm(t *testing.T, node *jatah.Node, seen uint64) {
 
 func TestKeysIncludeTheSharesOfInstances(t *testing.T) {
 	scale.SkipIfShort(t)
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		c := startSixNodes(t, jatah.Limit{Name: "api", Rate: jatah.PerDay(60), Mode: jatah.Split})
 		spend(t, c.Node(4), "k", 2)
 		if got := listKeys(t, c.Node(1), inspect.KeysQuery{Limit: "api"}); len(got) != 1 || got[0].Used != 2 {

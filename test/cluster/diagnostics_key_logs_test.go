@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -71,8 +70,7 @@ func (k *keyTotals) takeAll(ctx context.Context, n *jatah.Node, requests ...jata
 // forwarding, under a parent, by a guarantee, in a take-all, and by a block. The callers do not stop while a node
 // closes, and a minute ends meanwhile.
 func TestKeyLogsEqualWhatCallersSawInARollingRestart(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		limits := []jatah.Limit{
 			{Name: "ample", Rate: jatah.PerSecond(10_000)},
 			{Name: "tight", Rate: jatah.PerSecond(40), Burst: 10},
@@ -113,13 +111,10 @@ func TestKeyLogsEqualWhatCallersSawInARollingRestart(t *testing.T) {
 		}
 		for host := 1; host <= 3; host++ {
 			time.Sleep(3 * time.Second)
-			expect.Is(t, "Close", c.Node(host).Close(), nil)
-			c.Restart(host)
+			c.RollingRestart(0, host)
 		}
 		time.Sleep(2 * time.Second)
-		for _, n := range c.Nodes() {
-			expect.Is(t, "Close", n.Close(), nil)
-		}
+		c.Stop(1, 2, 3)
 		stop()
 		callers.Wait()
 

@@ -3,18 +3,16 @@ package cluster_test
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 // The owners keep names for the next pages of a listing. Another listing must not get them, because they lack new keys.
 func TestAListingHasTheKeysThatAreNewSinceAnUnfinishedOne(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := threeNodes(t, slowLimit)
+	withCluster(t, 3, withLimits(slowLimit), func(t *testing.T, c *testnode.Cluster) {
 		for i := range 40 {
 			spend(t, c.Node(1), fmt.Sprint("old", i), 1)
 		}

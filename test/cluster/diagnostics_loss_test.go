@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/ring"
 	"github.com/jatah-io/jatah/test/kit/checked"
+	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/substr"
@@ -127,9 +128,7 @@ func checkLoss(cc *checked.Cluster, wantLoss bool, began time.Time) {
 	for _, h := range cc.Up() {
 		loss = loss.Plus(h.Node().Inspect().Info().Loss)
 	}
-	if loss.Partitions != want {
-		cc.T.Errorf("lost partitions: got %d, want %d", loss.Partitions, want)
-	}
+	expect.Equal(cc.T, "lost partitions", loss.Partitions, want)
 	share := 100 * float64(want) / float64(len(cc.Keys))
 	at := time.Unix(0, loss.At).UTC()
 	if wantLoss && at.Sub(began).Abs() > 10*time.Second {

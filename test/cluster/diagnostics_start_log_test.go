@@ -4,7 +4,6 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/testlog"
@@ -13,7 +12,7 @@ import (
 
 func TestStartLogsWhatRuns(t *testing.T) {
 	t.Parallel()
-	running, absent := testnode.Addrs(1), []string{testnode.Addr(9)}
+	running, absent := testnode.Addrs(1), testnode.AddrsOf(9)
 	for name, c := range map[string]struct {
 		cfg            testnode.Config
 		message, attrs string
@@ -24,28 +23,24 @@ func TestStartLogsWhatRuns(t *testing.T) {
 		"instance":          {testnode.Config{Servers: running}, "started as an instance", "servers=[10.0.0.1:7946]"},
 		"no server answers": {testnode.Config{Servers: absent}, "started as an instance", "node servers"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				var log testlog.Log
-				c.cfg.Node, c.cfg.Logger = "app", slog.New(log.Handler())
-				if name != "alone" {
-					others := testnode.StartCluster(t, 1, testnode.Config{})
-					c.cfg.Transport = testnode.Transport(t, others.Net, testnode.Addr(2))
-				}
-				node, err := testnode.TryStart(t.Context(), c.cfg)
-				if err != nil {
-					t.Fatal(err)
-				}
-				found := log.Find(slog.LevelInfo, strings.Fields(c.attrs)...)
-				node.Close()
+		simulateCase(t, name, func(t *testing.T) {
+			var log testlog.Log
+			c.cfg.Node, c.cfg.Logger = "app", slog.New(log.Handler())
+			if name != "alone" {
+				others := testnode.StartCluster(t, 1, testnode.Config{})
+				c.cfg.Transport = testnode.Transport(t, others.Net, testnode.Addr(2))
+			}
+			node, err := testnode.TryStart(t.Context(), c.cfg)
+			must(t, err)
+			found := log.Find(slog.LevelInfo, strings.Fields(c.attrs)...)
+			node.Close()
 
-				if len(found) != 1 || !strings.HasPrefix(found[0].Message, c.message) {
-					t.Errorf("want one line %q with %s, got:\n%s", c.message, c.attrs, &log)
-				}
-				for _, level := range []slog.Level{slog.LevelInfo, slog.LevelWarn, slog.LevelError} {
-					expect.Equal(t, "lines with the label", log.Count(level, "library=jatah"), log.Count(level))
-				}
-			})
+			if len(found) != 1 || !strings.HasPrefix(found[0].Message, c.message) {
+				t.Errorf("want one line %q with %s, got:\n%s", c.message, c.attrs, &log)
+			}
+			for _, level := range []slog.Level{slog.LevelInfo, slog.LevelWarn, slog.LevelError} {
+				expect.Equal(t, "lines with the label", log.Count(level, "library=jatah"), log.Count(level))
+			}
 		})
 	}
 }

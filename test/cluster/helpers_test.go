@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/middleware"
+	"github.com/jatah-io/jatah/test/kit/checked"
 	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testnode"
@@ -38,6 +39,15 @@ func withNetwork(t *testing.T, test func(t *testing.T, c *testnode.Cluster)) {
 // withCluster is like simulate, with a cluster of ready peers.
 func withCluster(t *testing.T, size int, cfg testnode.Config, test func(t *testing.T, c *testnode.Cluster)) {
 	simulate(t, func(t *testing.T) { test(t, testnode.StartCluster(t, size, cfg)) })
+}
+
+// withChecked is like withCluster, for ready peers whose decisions under one limit are checked.
+func withChecked(t *testing.T, size int, limit jatah.Limit, keys int, test func(cc *checked.Cluster)) {
+	t.Parallel()
+	checked.Run(t, limit, keys, func(cc *checked.Cluster) {
+		cc.Start(size)
+		test(cc)
+	})
 }
 
 func withLimits(limits ...jatah.Limit) testnode.Config { return testnode.Config{Limits: limits} }
@@ -77,6 +87,14 @@ func findingsOf(tb testing.TB, n *jatah.Node, check string) []inspect.Finding {
 func problemsOf(tb testing.TB, n *jatah.Node, check string) []inspect.Finding {
 	tb.Helper()
 	return slices.DeleteFunc(findingsOf(tb, n, check), func(f inspect.Finding) bool { return f.Note })
+}
+
+// setLimitsAt replaces the own limits of the nodes.
+func setLimitsAt(tb testing.TB, nodes []*jatah.Node, limits ...jatah.Limit) {
+	tb.Helper()
+	for _, n := range nodes {
+		limittest.SetLimits(tb, n, limits...)
+	}
 }
 
 // publishAt publishes a limit at a node.

@@ -78,9 +78,7 @@ func TestASlipAdmitsNothingExtra(t *testing.T) {
 			cfg := testnode.Config{Limits: []jatah.Limit{api}}
 			cluster := testnode.StartCluster(t, 3, cfg)
 			if c.from == 3 { // a limit of the servers would hide the slip
-				for _, server := range cluster.Nodes() {
-					limittest.SetLimits(t, server)
-				}
+				setLimitsAt(t, cluster.Nodes())
 			}
 			instances := cluster.Grow(3, testnode.Config{Limits: cfg.Limits, Servers: testnode.Addrs(3)})
 			const lasts = 12 * time.Second
@@ -102,9 +100,7 @@ func TestASlipAdmitsNothingExtra(t *testing.T) {
 			for _, pause := range []time.Duration{450 * time.Millisecond, 1030 * time.Millisecond, 70 * time.Millisecond} {
 				time.Sleep(pause)
 				for _, l := range []jatah.Limit{typo, api} {
-					for _, n := range cluster.Nodes()[c.from:c.to] {
-						limittest.SetLimits(t, n, l)
-					}
+					setLimitsAt(t, cluster.Nodes()[c.from:c.to], l)
 					if l.Name == typo.Name {
 						time.Sleep(2 * time.Second)
 					}

@@ -165,9 +165,7 @@ func TestTheHTTPAPIStatesTheEnforcedQuota(t *testing.T) {
 			"take-all": `{"takes":[{"limit":"api","key":"b"}]}`,
 			"batch":    `{"takes":[{"limit":"api","key":"c"}],"headers":true}`,
 		} {
-			w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/v1/"+call, strings.NewReader(body))
-			r.Header.Set("Content-Type", "application/json")
-			api.ServeHTTP(w, r)
+			w := postAs(api, "", "/v1/"+call, body)
 			if got := fmt.Sprint(w.Header(), w.Body); !strings.Contains(got, "q=30;") {
 				t.Errorf("%s: got %s, want a policy of 30", call, got)
 			}

@@ -83,10 +83,8 @@ type passedByLimit map[string]int
 // take makes some requests under each limit.
 func (p passedByLimit) take(t *testing.T, n *jatah.Node, limits []jatah.Limit, requests int) {
 	for _, l := range limits {
-		for range requests {
-			if limittest.Resolve(n, l.Name).Take(t.Context(), "ada", 1).OK {
-				p[l.Name]++
-			}
+		if n := testnode.RouteTo(t, limittest.Resolve(n, l.Name)).Send("ada", requests, 0).Allowed(); n > 0 {
+			p[l.Name] += n
 		}
 	}
 }

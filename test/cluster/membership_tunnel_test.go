@@ -85,7 +85,7 @@ func (w *walled) admits(prefix string, each, want int) {
 // tunnels returns the doctor's notes about tunnels. It must find no problem.
 func (w *walled) tunnels() (notes string) {
 	w.T.Helper()
-	for _, f := range diagnosisAt(w.T.(*testing.T), w.Nodes()[0]).Findings {
+	for _, f := range diagnosisAt(w.T, w.Nodes()[0]).Findings {
 		if !f.Note {
 			w.T.Errorf("the doctor finds a problem: %+v", f)
 		} else if f.Check == "tunnels" {

@@ -129,9 +129,8 @@ func TestADeploymentUndoesNoResetRefundOrRemoval(t *testing.T) {
 
 // The neighbour is away for long, and returns. Later it is replaced itself.
 func TestANeighbourWhoseFilesWereCopiedKeepsThem(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		a, l, _ := embedWithState(t, dir, "a")
 		l.Take(t.Context(), "k", 40)
 		limittest.SetOverride(t, a, perDay.Name, jatah.Override{Key: "evil", Block: true})

@@ -2,7 +2,6 @@ package cluster_test
 
 import (
 	"encoding/binary"
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -41,14 +40,8 @@ func TestAResetFreesNoKeyWithTheSameHash(t *testing.T) {
 		at := func(turn int) *jatah.Limiter { return c.Limiter(4+turn%3, "api") }
 		limittest.WantOK(t, "the take of the whole limit", at(0).Take(t.Context(), spent, 1000))
 		expect.Is(t, "Reset", at(0).Reset(t.Context(), other), nil)
-		for i := range 300 { // until the cached denials have ended
-			at(i).Take(t.Context(), fmt.Sprint("user", i), 1)
-			time.Sleep(20 * time.Millisecond)
-		}
-		for i := range 300 {
-			if d := at(i).Take(t.Context(), spent, 1); d.OK {
-				t.Fatalf("request %d of the spent key is allowed: %+v", i, d)
-			}
-		}
+		c.Route("api").Send("user%d", 300, 20*time.Millisecond) // until the cached denials have ended
+		calls := testnode.Send(300, 0, func(i int) jatah.Decision { return at(i).Take(t.Context(), spent, 1) })
+		expect.Equal(t, "allowed requests of the spent key", calls.Allowed(), 0)
 	})
 }

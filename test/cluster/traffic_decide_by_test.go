@@ -7,6 +7,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/limittest"
 )
 
 func TestDecideByLetsTheFallbackDecideAndCountsOnce(t *testing.T) {
@@ -15,8 +16,7 @@ func TestDecideByLetsTheFallbackDecideAndCountsOnce(t *testing.T) {
 		c := threeNodes(t, limit)
 		time.Sleep(time.Second)
 		api := c.Limiter(1, "api")
-		state, err := api.Peek(t.Context(), "alice")
-		must(t, err)
+		state := limittest.Peek(t, api, "alice")
 		node := c.Node(1)
 		if state.Owner == node.Name() {
 			node = c.Node(2)
@@ -38,9 +38,6 @@ func TestDecideByLetsTheFallbackDecideAndCountsOnce(t *testing.T) {
 		expect.Equal(t, "the time of the calls", time.Since(began), patience)
 
 		time.Sleep(2 * time.Second)
-		state, err = api.Peek(t.Context(), "alice")
-		if err != nil || state.Spent != 111 {
-			t.Errorf("the owner has counted %d tokens, want 111; error: %v", state.Spent, err)
-		}
+		expect.Equal(t, "tokens that the owner has counted", limittest.Peek(t, api, "alice").Spent, 111)
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/test/kit/checked"
+	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testlog"
@@ -110,17 +111,15 @@ func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
 	t.Parallel()
 	checked.Run(t, jatah.Limit{Name: "daily", Rate: jatah.PerDay(60)}, 0, func(cc *checked.Cluster) {
 		startMixed(cc, 3)
-		expect := func(h *checked.Host, key string, want int) {
+		admits := func(h *checked.Host, key string, want int) {
 			cc.T.Helper()
-			if got := limittest.Drain(h.Limiter(), key); got != want {
-				cc.T.Errorf("%s admitted %d requests of %s, want %d", h.Name, got, key, want)
-			}
+			expect.Equal(cc.T, "admitted of "+key+" at "+h.Name, limittest.Drain(h.Limiter(), key), want)
 		}
 		for _, h := range cc.Hosts[:3] {
 			h.Crash()
 		}
 		time.Sleep(25 * time.Second) // beyond grace
-		expect(cc.Hosts[3], "ada", 60/3)
+		admits(cc.Hosts[3], "ada", 60/3)
 
 		var log testlog.Log
 		tune := cc.Tune
@@ -134,7 +133,7 @@ func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
 		late := cc.Hosts[6]
 		late.Open()
 		cc.Within(4*time.Second, "a new instance is ready", func() bool { return late.Node().Ready() == nil })
-		expect(late, "bob", 60)            // it cannot count the others
+		admits(late, "bob", 60)            // it cannot count the others
 		time.Sleep(300 * time.Millisecond) // it warns after two ticks without a lease
 		if got := log.Count(slog.LevelWarn, "members=1"); got != 1 {
 			cc.T.Errorf("got %d warnings that count the members, want 1:\n%s", got, &log)
@@ -145,8 +144,8 @@ func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
 		}
 		cc.WaitTogether(5*time.Second, 7)
 		time.Sleep(time.Second)
-		expect(cc.Hosts[4], "ada", 60-20)
-		expect(cc.Hosts[4], "bob", 0)
+		admits(cc.Hosts[4], "ada", 60-20)
+		admits(cc.Hosts[4], "bob", 0)
 	})
 }
 
@@ -186,12 +185,9 @@ func TestTheAPIOnInstances(t *testing.T) {
 			_, second := at(b, "jobs").Acquire(ctx, "ada", time.Minute)
 			released := permit.Release(ctx)
 			_, third := at(b, "jobs").Acquire(ctx, "ada", time.Minute)
-			if got, want := fmt.Sprint(first.OK, second.OK, released, third.OK), "true false <nil> true"; got != want {
-				t.Errorf("acquire, acquire, release, acquire: got %s, want %s", got, want)
-			}
-			if got, want := at(a, "split").Take(ctx, "ada", 1).Remaining, int64(30/2-1); got != want {
-				t.Errorf("mode split leaves %d tokens, want %d", got, want)
-			}
+			expect.Equal(t, "acquire, acquire, release, acquire", fmt.Sprint(first.OK, second.OK, released, third.OK),
+				"true false <nil> true")
+			expect.Equal(t, "left in mode split", at(a, "split").Take(ctx, "ada", 1).Remaining, 30/2-1)
 			if _, err := a.Publish(ctx, jatah.Limit{Name: "new", Rate: jatah.PerDay(1)}); err != nil || at(b, "new") == nil {
 				t.Errorf("Publish: got %v, want the limit on the other node", err)
 			}

@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
@@ -130,9 +131,7 @@ func TestAnIdleInstanceSleepsButDelaysNoDelta(t *testing.T) {
 			time.Sleep(20 * time.Millisecond)
 			expect.Equal(t, key+": source of the second take", api.Take(t.Context(), key, 1).Source, jatah.SourceLocal)
 			time.Sleep(110 * time.Millisecond)
-			state, err := atServer.Peek(t.Context(), key)
-			expect.Equal(t, key+": error", err, nil)
-			expect.Equal(t, key+": tokens at the owner", state.Remaining, 9998)
+			limittest.WantLeft(t, atServer, key, 9998)
 		}
 		expect.Equal(t, "pauses", stats().Pauses, 0)
 	})

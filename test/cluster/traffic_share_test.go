@@ -1,11 +1,11 @@
 package cluster_test
 
 import (
-	"strconv"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testnode"
@@ -17,11 +17,8 @@ func TestAnInstanceWithoutServersKeepsAdmittingNewVisitors(t *testing.T) {
 		n := testnode.NewCluster(t, scale.FirstSeed()).Start(2, testnode.Config{Servers: testnode.Addrs(1), MaxKeys: 100,
 			Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}}})
 		api := limittest.Resolve(n, "api")
-		for i := range 1000 {
-			if d := api.Take(t.Context(), strconv.Itoa(i), 1); !d.OK || d.Source != jatah.SourceFallback {
-				t.Fatalf("visitor %d: got %v, want it allowed by the share", i, d)
-			}
-			time.Sleep(10 * time.Millisecond)
-		}
+		calls := testnode.RouteTo(t, api).Send("%d", 1000, 10*time.Millisecond)
+		expect.Equal(t, "allowed, and decided by the share", []int{calls.Allowed(), calls.From(jatah.SourceFallback)},
+			[]int{1000, 1000})
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
 	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 // waysBack give the only token of a key back.
@@ -41,9 +42,7 @@ func forEachPair(t *testing.T, story func(cc *checked.Cluster, denied *jatah.Lim
 func TestNoNodeRepeatsADenialAfterTokensCameBack(t *testing.T) {
 	t.Parallel()
 	forEachPair(t, func(cc *checked.Cluster, l *jatah.Limiter, key string, giveBack func()) {
-		for range 40 {
-			l.Take(cc.T.Context(), key, 1)
-		}
+		testnode.RouteTo(cc.T, l).Send(key, 40, 0)
 		giveBack()
 		limittest.WantOK(cc.T, "a take of "+key, l.Take(cc.T.Context(), key, 1))
 	})
@@ -69,9 +68,7 @@ func TestWaitersAtAllNodesHearThatTokensCameBack(t *testing.T) {
 }
 
 func TestTheFallbackNamesNoOldWaitAfterAReset(t *testing.T) {
-	t.Parallel()
-	checked.Run(t, limittest.Slow(3, jatah.Strict, jatah.FallbackShare), 0, func(cc *checked.Cluster) {
-		cc.Start(3)
+	withChecked(t, 3, limittest.Slow(3, jatah.Strict, jatah.FallbackShare), 0, func(cc *checked.Cluster) {
 		owner := cc.Owner("k")
 		l := cc.Others(owner)[0].Limiter()
 		limittest.Drain(l, "k")
@@ -82,14 +79,10 @@ func TestTheFallbackNamesNoOldWaitAfterAReset(t *testing.T) {
 }
 
 func TestAResetFillsTheShareOfEachNode(t *testing.T) {
-	t.Parallel()
-	checked.Run(t, limittest.Slow(9, jatah.Split, jatah.FallbackShare), 0, func(cc *checked.Cluster) {
-		cc.Start(3)
+	withChecked(t, 3, limittest.Slow(9, jatah.Split, jatah.FallbackShare), 0, func(cc *checked.Cluster) {
 		for _, resetter := range cc.Hosts {
 			for _, h := range cc.Hosts {
-				for range 40 {
-					h.Limiter().Take(cc.T.Context(), "k", 1)
-				}
+				testnode.RouteTo(cc.T, h.Limiter()).Send("k", 40, 0)
 			}
 			must(t, resetter.Limiter().Reset(cc.T.Context(), "k"))
 			for _, h := range cc.Hosts {

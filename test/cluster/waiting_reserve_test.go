@@ -63,19 +63,12 @@ func TestReserveWithoutDelayIsAsLocalAsTake(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			onThreePeers(t, limits, func(t *testing.T, at []*jatah.Limiter) {
-				waits := func(decide func(*jatah.Limiter) jatah.Decision) (n int) {
-					for i := range 300 {
-						time.Sleep(10 * time.Millisecond)
-						began := time.Now()
-						d := decide(at[i%3])
-						if !d.OK || d.Delay != 0 {
-							t.Fatalf("request %d: got %v", i, d)
-						}
-						if time.Since(began) > 0 {
-							n++
-						}
-					}
-					return n
+				waits := func(decide func(*jatah.Limiter) jatah.Decision) int {
+					time.Sleep(10 * time.Millisecond)
+					calls := testnode.Send(300, 10*time.Millisecond, func(i int) jatah.Decision { return decide(at[i%3]) })
+					isHeldUp := func(d testnode.Call) bool { return !d.OK || d.Delay != 0 }
+					expect.Equal(t, "calls that are denied or delayed", calls.Count(isHeldUp), 0)
+					return calls.Waited()
 				}
 				takes := waits(func(l *jatah.Limiter) jatah.Decision { return l.Take(t.Context(), "k", 1) })
 				time.Sleep(5 * time.Second)

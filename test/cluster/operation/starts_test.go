@@ -47,15 +47,17 @@ func (s *simulation) delayNetwork(p *process) <-chan struct{} {
 	case network:
 		s.Net.Isolate(p.addr())
 	case dns:
-		s.dnsFails.Store(true)
+		s.dns.Fail(dnsTimeout)
 	case udp:
-		s.noUDP.Store(p)
+		s.firewall.Set(testnode.Rules{DropsUDP: func(from, to string, _ []byte) bool {
+			return from == p.addr() || to == p.addr()
+		}})
 	}
 	works := make(chan struct{})
 	time.AfterFunc(delay, func() {
 		s.Net.Reconnect(p.addr())
-		s.dnsFails.Store(false)
-		s.noUDP.Store(nil)
+		s.dns.Heal()
+		s.firewall.Set(testnode.Rules{})
 		close(works)
 	})
 	return works

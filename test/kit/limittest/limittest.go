@@ -121,15 +121,6 @@ func OwnerOf(n *jatah.Node, limit, key string) string {
 	return owner
 }
 
-// StartInstances adds instances to a cluster of three, and returns them.
-func StartInstances(c *testnode.Cluster, count int, cfg testnode.Config) (instances []*jatah.Node) {
-	cfg.Servers = testnode.Addrs(3)
-	for range count {
-		instances = append(instances, c.Start(len(c.Nodes())+1, cfg))
-	}
-	return instances
-}
-
 // CancelAfter is a timeout that Wait cannot foresee.
 func CancelAfter(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)

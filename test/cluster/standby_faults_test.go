@@ -1,4 +1,4 @@
-package standby
+package cluster_test
 
 import (
 	"slices"
@@ -14,7 +14,7 @@ func TestAllOwnersStopTogether(t *testing.T) {
 	scale.SkipIfShort(t)
 	for _, within := range scale.Rows(1, 0, sec) {
 		t.Run(within.String(), func(t *testing.T) {
-			inService(t, func(s *service) {
+			inService(t, func(s *podService) {
 				s.start(12, nil)
 				s.expectFewOwners()
 				s.spendHalf()
@@ -29,20 +29,20 @@ func TestAllOwnersStopTogether(t *testing.T) {
 // Their counts are lost, but the others must not wait for the grace period.
 func TestTheClusterOutlivesTheHostsOfAllOwners(t *testing.T) {
 	scale.SkipIfSmall(t)
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		s.start(12, nil)
 		s.expectFewOwners()
 		s.killHosts(s.owners()...)
 		time.Sleep(3 * sec)
 		s.expectFewOwners()
-		expect.Equal(s.t, "irregular decisions", s.browse("strict", 100, sleep(sec)).irregular, 0)
+		expect.Equal(s.T, "irregular decisions", s.browse("strict", 100, sleep(sec)).irregular, 0)
 	})
 }
 
 // The hosts of the newest pods vanish, as a pool of spot instances does. The others still have a majority.
 func TestTheLossOfFourStandbysOfNineCostsNoToken(t *testing.T) {
 	scale.SkipIfSmall(t)
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		s.start(9, nil)
 		s.spendHalf()
 		standbys := slices.DeleteFunc(s.pods(), func(p *pod) bool { return p.partitions() > 0 })
@@ -55,10 +55,10 @@ func TestTheLossOfFourStandbysOfNineCostsNoToken(t *testing.T) {
 // The first pods have founded the cluster. It would end with them if standbys had no votes.
 func TestTheClusterOutlivesTheHostsOfItsFirstThreePods(t *testing.T) {
 	scale.SkipIfSmall(t)
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		s.killHosts(s.grow(9, nil)[:3]...)
 		time.Sleep(5 * sec)
-		expect.Equal(s.t, "irregular decisions", s.browse("strict", 100, sleep(sec)).irregular, 0)
+		expect.Equal(s.T, "irregular decisions", s.browse("strict", 100, sleep(sec)).irregular, 0)
 	})
 }
 
@@ -66,7 +66,7 @@ func TestTheClusterOutlivesTheHostsOfItsFirstThreePods(t *testing.T) {
 func TestDailyQuotasSurviveAZone(t *testing.T) {
 	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		first := s.start(5, func(_ int, cfg *jatah.Config) { cfg.Zone = "a" })
 		s.add(10, func(i int, cfg *jatah.Config) { cfg.Zone = []string{"b", "c"}[i/5] })
 		time.Sleep(10 * sec)
@@ -85,17 +85,17 @@ func TestTheNewestPodsTakeLittleUsageWithThem(t *testing.T) {
 	scale.SkipUnderRace(t)
 	for name, c := range map[string]struct {
 		pods int
-		play func(s *service, old []*pod)
+		play func(s *podService, old []*pod)
 	}{
 		// Kubernetes starts half as many pods again, and stops the oldest quarter. The new pods never get ready.
-		"a release that crashes in a loop": {12, func(s *service, old []*pod) {
+		"a release that crashes in a loop": {12, func(s *podService, old []*pod) {
 			faulty := s.launch(6, nil)
 			time.Sleep(4 * sec)
 			s.stop(100*ms, old[:3]...)
 			time.Sleep(3 * sec)
 			s.kill(faulty...)
 		}},
-		"a release that crashes after three steps": {12, func(s *service, old []*pod) {
+		"a release that crashes after three steps": {12, func(s *podService, old []*pod) {
 			var faulty []*pod
 			for _, p := range old[:3] {
 				faulty = append(faulty, s.add(1, nil)...)
@@ -105,7 +105,7 @@ func TestTheNewestPodsTakeLittleUsageWithThem(t *testing.T) {
 			time.Sleep(3 * sec)
 			s.kill(faulty...)
 		}},
-		"a spot host that vanishes after a drain": {15, func(s *service, old []*pod) {
+		"a spot host that vanishes after a drain": {15, func(s *podService, old []*pod) {
 			spot := s.start(3, nil)
 			s.stop(100*ms, old[:3]...)
 			s.start(3, nil)
@@ -115,7 +115,7 @@ func TestTheNewestPodsTakeLittleUsageWithThem(t *testing.T) {
 		"short jobs": {12, runJobs},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inService(t, func(s *service) {
+			inService(t, func(s *podService) {
 				old := s.grow(c.pods, nil)
 				s.spendHalf()
 				c.play(s, old)
@@ -127,7 +127,7 @@ func TestTheNewestPodsTakeLittleUsageWithThem(t *testing.T) {
 }
 
 // runJobs runs jobs of 10 s beside the replicas, evicts three replicas one by one, and then kills the jobs.
-func runJobs(s *service, replicas []*pod) {
+func runJobs(s *podService, replicas []*pod) {
 	var jobs []*pod
 	run := func(n int) {
 		for range n {
@@ -145,6 +145,6 @@ func runJobs(s *service, replicas []*pod) {
 		run(3)
 	}
 	run(5)
-	expect.InRange(s.t, "moves of a key in ten jobs", s.movesDuring(func() { run(10) }), 0, 2.5)
+	expect.InRange(s.T, "moves of a key in ten jobs", s.movesDuring(func() { run(10) }), 0, 2.5)
 	s.kill(jobs...)
 }

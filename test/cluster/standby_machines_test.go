@@ -1,4 +1,4 @@
-package standby
+package cluster_test
 
 import (
 	"fmt"
@@ -23,7 +23,7 @@ func onMachines(n int) setup {
 
 func TestTheMinimalManifestSurvivesAMachine(t *testing.T) {
 	scale.SkipIfShort(t)
-	manifest, err := os.ReadFile("../../../deploy/kubernetes/peers-minimal.yaml")
+	manifest, err := os.ReadFile("../../deploy/kubernetes/peers-minimal.yaml")
 	expect.Is(t, "reading the manifest", err, nil)
 	const zone = `{name: JATAH_CLUSTER_ZONE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}`
 	if !strings.Contains(string(manifest), zone) {
@@ -37,7 +37,7 @@ func TestTheMinimalManifestSurvivesAMachine(t *testing.T) {
 		{4, 2, 1, 80 * sec}, // the rest may have no majority, and then waits through the grace period
 	}...) {
 		t.Run(fmt.Sprintf("%d pods, machine %d of %d", c.pods, c.fails, c.machines), func(t *testing.T) {
-			inService(t, func(s *service) {
+			inService(t, func(s *podService) {
 				pods := s.start(c.pods, onMachines(c.machines))
 				s.spendHalf()
 				s.killHosts(slices.DeleteFunc(pods, func(p *pod) bool { return (p.host-1)%c.machines != c.fails })...)
@@ -54,28 +54,28 @@ func TestOnlyALongZoneIsShortened(t *testing.T) {
 		strings.Repeat("a", 65):  strings.Repeat("a", 47) + "-635361c48bb9eab1",
 		strings.Repeat("é", 126): strings.Repeat("é", 23) + "-aa86acc8d5f4d890",
 	}
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		for zone, want := range shown {
 			p := s.add(1, func(_ int, cfg *jatah.Config) { cfg.Zone = zone })[0]
 			members := s.pods()[0].Inspect().Info().Members
 			i := slices.IndexFunc(members, func(m inspect.MemberInfo) bool { return m.Name == p.Name() })
-			expect.Equal(s.t, fmt.Sprint("a zone of ", len(zone), " bytes"), members[i].Zone, want)
+			expect.Equal(s.T, fmt.Sprint("a zone of ", len(zone), " bytes"), members[i].Zone, want)
 		}
 	})
 }
 
 func TestADeploymentThatAddsZonesIsNoProblem(t *testing.T) {
 	scale.SkipIfSmall(t)
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		old := s.start(6, nil)
 		s.spendHalf()
 		for i, p := range old {
 			s.add(1, onMachines(3).from(i))
 			s.stop(0, p)
 			time.Sleep(3 * sec)
-			diagnosis, err := s.pods()[0].Inspect().Doctor(s.t.Context())
+			diagnosis, err := s.pods()[0].Inspect().Doctor(s.T.Context())
 			if err != nil || slices.ContainsFunc(diagnosis.Findings, func(f inspect.Finding) bool { return !f.Note }) {
-				s.t.Errorf("after %d pods, the doctor finds %+v, want only notes: %v", i+1, diagnosis.Findings, err)
+				s.T.Errorf("after %d pods, the doctor finds %+v, want only notes: %v", i+1, diagnosis.Findings, err)
 			}
 		}
 		s.expectExactQuotas()

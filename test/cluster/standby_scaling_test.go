@@ -1,4 +1,4 @@
-package standby
+package cluster_test
 
 import (
 	"fmt"
@@ -13,11 +13,11 @@ import (
 )
 
 func TestFivePeersAllOwnKeys(t *testing.T) {
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		pods := s.start(7, nil)
 		s.stop(0, pods[5:]...)
 		time.Sleep(10 * sec)
-		expect.Equal(s.t, "owners", len(s.owners()), 5)
+		expect.Equal(s.T, "owners", len(s.owners()), 5)
 	})
 }
 
@@ -26,18 +26,18 @@ func TestThirtyPeersSendAtMostOnePacketPerRequest(t *testing.T) {
 	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	testnode.NeedUDP(t, "it counts packets")
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		s.start(30, nil)
 		s.browse("hybrid", 3000, sleep(sec))
 		if got := s.browse("hybrid", 3000, sleep(4*sec)); got.packets > 1 || got.waited > 3.5 {
-			s.t.Errorf("got %+v, want at most 1 packet, and 3.5%% that wait", got)
+			s.T.Errorf("got %+v, want at most 1 packet, and 3.5%% that wait", got)
 		}
 	})
 }
 
 func TestAStandbyComesAndGoesWithoutMovingKeys(t *testing.T) {
 	scale.SkipIfShort(t)
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		s.start(10, nil)
 		s.browse("default", 1000, sleep(sec))
 		var got visits
@@ -51,7 +51,7 @@ func TestAStandbyComesAndGoesWithoutMovingKeys(t *testing.T) {
 			})
 		})
 		if moves > 0 || got.waited > 1 || got.irregular > 0 {
-			s.t.Errorf("a key has moved %.2f times, and the visitors got %+v", moves, got)
+			s.T.Errorf("a key has moved %.2f times, and the visitors got %+v", moves, got)
 		}
 	})
 }
@@ -60,7 +60,7 @@ func TestAStandbyComesAndGoesWithoutMovingKeys(t *testing.T) {
 func TestADeploymentOfThirtyPeersKeepsDailyQuotas(t *testing.T) {
 	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		s.start(30, nil)
 		s.expectFewOwners()
 		s.spendHalf()
@@ -68,9 +68,9 @@ func TestADeploymentOfThirtyPeersKeepsDailyQuotas(t *testing.T) {
 		deploy := func() { got = s.browse("hybrid", 900, func() { s.deploy(8) }) }
 		s.browse("hybrid", 900, sleep(sec))
 		moves := s.movesDuring(func() { s.keepSpending(deploy) })
-		s.t.Logf("a key has moved %.1f times, and the visitors got %+v", moves, got)
-		expect.InRange(s.t, "moves of a key", moves, 1, 2.2)
-		expect.InRange(s.t, "percent that wait", got.waited, 0, 4)
+		s.T.Logf("a key has moved %.1f times, and the visitors got %+v", moves, got)
+		expect.InRange(s.T, "moves of a key", moves, 1, 2.2)
+		expect.InRange(s.T, "percent that wait", got.waited, 0, 4)
 		s.expectFewOwners()
 		s.expectExactQuotas()
 	})
@@ -79,7 +79,7 @@ func TestADeploymentOfThirtyPeersKeepsDailyQuotas(t *testing.T) {
 func TestScalingToFiftyAndBackKeepsDailyQuotas(t *testing.T) {
 	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		s.start(3, nil)
 		s.spendHalf()
 		s.keepSpending(func() {
@@ -102,7 +102,7 @@ func TestScalingToFiftyAndBackKeepsDailyQuotas(t *testing.T) {
 func TestAScaleDownMovesKeysAboutOnce(t *testing.T) {
 	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		pods := s.grow(20, nil)
 		s.stop(0, pods[:3]...)
 		time.Sleep(6 * sec)
@@ -112,7 +112,7 @@ func TestAScaleDownMovesKeysAboutOnce(t *testing.T) {
 				time.Sleep(sec)
 			}
 		})
-		expect.InRange(s.t, "moves of a key", moves, 0, 2)
+		expect.InRange(s.T, "moves of a key", moves, 0, 2)
 	})
 }
 
@@ -131,7 +131,7 @@ func TestMoreKeysMakeMoreOwners(t *testing.T) {
 		"MaxMemory of one":    {maxMemory: 8 << 20, bounded: 1, flood: flood{45_000, 400, 10}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inService(t, func(s *service) {
+			inService(t, func(s *podService) {
 				s.grow(12, func(i int, cfg *jatah.Config) {
 					if i < c.bounded {
 						cfg.MaxKeys, cfg.MaxMemory = c.maxKeys, int64(c.maxMemory)
@@ -149,7 +149,7 @@ func TestASuddenFloodThatFitsIsAdmitted(t *testing.T) {
 	scale.SkipIfSmall(t)
 	for _, perMillisecond := range []int{20, 50} {
 		t.Run(fmt.Sprint(perMillisecond), func(t *testing.T) {
-			inService(t, func(s *service) {
+			inService(t, func(s *podService) {
 				s.start(12, func(_ int, cfg *jatah.Config) { cfg.MaxKeys = 1000 })
 				s.expectAdmitted(flood{7000, 1, perMillisecond}, 1)
 			})
@@ -161,11 +161,11 @@ func TestASuddenFloodThatFitsIsAdmitted(t *testing.T) {
 func TestTheListOfCustomersNearTheirQuotaIsWhole(t *testing.T) {
 	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		pods := s.start(20, nil)
-		s.expectAdmitted(flood{900, 1, 5}, quota*95/100)
-		page, err := pods[0].Inspect().Keys(s.t.Context(), inspect.KeysQuery{Limit: "daily", Count: 1000, Above: 80})
-		expect.Is(s.t, "Keys", err, nil)
-		expect.Equal(s.t, "keys", len(page.Keys), 900)
+		s.expectAdmitted(flood{900, 1, 5}, podQuota*95/100)
+		page, err := pods[0].Inspect().Keys(s.T.Context(), inspect.KeysQuery{Limit: "daily", Count: 1000, Above: 80})
+		expect.Is(s.T, "Keys", err, nil)
+		expect.Equal(s.T, "keys", len(page.Keys), 900)
 	})
 }

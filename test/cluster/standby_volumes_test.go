@@ -1,4 +1,4 @@
-package standby
+package cluster_test
 
 import (
 	"fmt"
@@ -39,18 +39,18 @@ func (with setup) onlyFirst(n int) setup {
 func TestARestartWithFewerReplicasAfterAnUpdateKeepsMostUsage(t *testing.T) {
 	scale.SkipIfShort(t)
 	withVolume := volumesIn(t.TempDir())
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		for i, p := range slices.Backward(s.start(9, withVolume)) {
 			s.stop(0, p)
 			s.add(1, withVolume.from(i))
 		}
 		time.Sleep(settled)
-		expect.Equal(s.t, "owners", len(s.owners()), 9)
+		expect.Equal(s.T, "owners", len(s.owners()), 9)
 		s.spendHalf()
 		s.stop(0, s.pods()...)
 		s.start(5, withVolume)
 		// Both copies of a sixth of the keys are on the four missing volumes.
-		expect.InRange(s.t, "lost quotas", s.lostQuotas(), 0, customers/3)
+		expect.InRange(s.T, "lost quotas", s.lostQuotas(), 0, bookedCustomers/3)
 	})
 }
 
@@ -59,7 +59,7 @@ func TestARestartWithFewerReplicasKeepsMostUsage(t *testing.T) {
 	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	withVolume := volumesIn(t.TempDir())
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		old := s.grow(12, withVolume)
 		s.spendHalf()
 		s.stop(100*ms, old[:3]...)
@@ -79,13 +79,13 @@ func TestARestartWithThreeLatePodsKeepsMostUsage(t *testing.T) {
 		withVolume(i, cfg)
 		cfg.Expect = 9
 	}
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		s.start(9, ofNine)
 		s.spendHalf()
 		s.stop(0, s.pods()...)
 		s.start(6, ofNine.from(3))
 		// Both copies of a twelfth of the keys are on the three missing volumes.
-		expect.InRange(s.t, "lost quotas", s.lostQuotas(), 0, customers/5)
+		expect.InRange(s.T, "lost quotas", s.lostQuotas(), 0, bookedCustomers/5)
 	})
 }
 
@@ -96,7 +96,7 @@ func TestARestartOfAllKeepsUsage(t *testing.T) {
 	for _, within := range []time.Duration{0, 20 * ms, 300 * ms} {
 		t.Run(within.String(), func(t *testing.T) {
 			withVolume := volumesIn(t.TempDir())
-			inService(t, func(s *service) {
+			inService(t, func(s *podService) {
 				pods := s.grow(9, withVolume)
 				s.spendHalf()
 				s.stop(within, pods...)
@@ -112,16 +112,16 @@ func TestARestartOfAllKeepsUsage(t *testing.T) {
 func TestAFewVolumesKeepUsageWhileTheOthersStandBy(t *testing.T) {
 	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
-	for volumes, mostLost := range map[int]int{1: customers * 45 / 100, 2: 0, 3: 0} {
+	for volumes, mostLost := range map[int]int{1: bookedCustomers * 45 / 100, 2: 0, 3: 0} {
 		t.Run(fmt.Sprint(volumes), func(t *testing.T) {
 			withVolume := volumesIn(t.TempDir()).onlyFirst(volumes)
-			inService(t, func(s *service) {
+			inService(t, func(s *podService) {
 				s.start(12, withVolume)
-				expect.Equal(s.t, "owners", len(s.owners()), 3)
+				expect.Equal(s.T, "owners", len(s.owners()), 3)
 				s.spendHalf()
 				s.stop(0, s.pods()...)
 				s.start(12, withVolume)
-				expect.InRange(s.t, "lost quotas", s.lostQuotas(), 0, mostLost)
+				expect.InRange(s.T, "lost quotas", s.lostQuotas(), 0, mostLost)
 			})
 		})
 	}
@@ -131,14 +131,14 @@ func TestAFewVolumesKeepUsageWhileTheOthersStandBy(t *testing.T) {
 func TestVolumesInOneZoneDoNotHoldBothCopies(t *testing.T) {
 	scale.SkipIfShort(t)
 	withVolume := volumesIn(t.TempDir()).onlyFirst(3)
-	inService(t, func(s *service) {
+	inService(t, func(s *podService) {
 		pods := s.start(9, func(i int, cfg *jatah.Config) {
 			withVolume(i, cfg)
 			cfg.Zone = fmt.Sprint("zone-", i/3)
 		})
 		time.Sleep(settled)
-		expect.Equal(s.t, "owners", len(s.owners()), 4)
-		expect.Equal(s.t, "moves of a key at rest", s.movesDuring(sleep(settled)), 0)
+		expect.Equal(s.T, "owners", len(s.owners()), 4)
+		expect.Equal(s.T, "moves of a key at rest", s.movesDuring(sleep(settled)), 0)
 		s.spendHalf()
 		s.killHosts(pods[:3]...)
 		time.Sleep(6 * sec)
@@ -152,7 +152,7 @@ func TestASuddenFloodIsAdmittedIfTheOwnersHaveVolumes(t *testing.T) {
 	for _, perMillisecond := range []int{20, 50} {
 		t.Run(fmt.Sprint(perMillisecond), func(t *testing.T) {
 			withVolume := volumesIn(t.TempDir()).onlyFirst(3)
-			inService(t, func(s *service) {
+			inService(t, func(s *podService) {
 				s.start(12, func(i int, cfg *jatah.Config) {
 					withVolume(i, cfg)
 					cfg.MaxKeys = 1000
