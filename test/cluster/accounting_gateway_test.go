@@ -137,6 +137,7 @@ func (all *gateways) call(replica int, takes time.Duration) error {
 }
 
 func TestTheGatewayOfTheGuideGivesNoSecondBudget(t *testing.T) {
+	skipIfSmallUnlessRace(t)
 	runGateways(t, func(t *testing.T, all *gateways) {
 		all.at[0].budget.Charge(t.Context(), "ada", 990_000)
 		for i := range 3 {

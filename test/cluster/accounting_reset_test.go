@@ -63,6 +63,7 @@ func (s resetScene) wantSpent(want int64) {
 
 // An operator resets a customer during a call. The call's refund must not pay for the usage after the reset.
 func TestARefundFromBeforeAResetReturnsNothing(t *testing.T) {
+	skipIfSmallUnlessRace(t)
 	inResetScenes(t, func(s resetScene) {
 		for _, pause := range []time.Duration{time.Millisecond, 7 * time.Second} { // the longer one outlasts a sweep
 			settle := s.hold(50)

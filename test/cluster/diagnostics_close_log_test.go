@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testlog"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
@@ -135,6 +136,9 @@ func TestCloseLogsWhatHasBecomeOfTheCounts(t *testing.T) {
 			s.use()
 		}, warn, outside, false},
 	} {
+		if isPlain := !strings.Contains(name, " "); !isPlain && scale.Pick(!scale.Race, false) {
+			continue // the default scale has one row for each kind of node
+		}
 		simulateCase(t, name, func(t *testing.T) {
 			var log testlog.Log
 			s := &closeScene{T: t, timeout: 5 * time.Second,

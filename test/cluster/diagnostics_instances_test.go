@@ -23,7 +23,7 @@ func startSixNodes(t *testing.T, limits ...jatah.Limit) *testnode.Cluster {
 }
 
 func TestKilledInstancesRaiseNoAlarm(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	simulate(t, func(t *testing.T) {
 		c := startSixNodes(t, slowLimit)
 		spend(t, c.Node(5), "k", 7)

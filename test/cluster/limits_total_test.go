@@ -9,11 +9,13 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 // Each instance gets too few requests to take the key for a flood, but together they send five times the limit.
 func TestAConstantKeyIsDividedInAnOutage(t *testing.T) {
+	scale.SkipIfSmall(t)
 	withFleet(t, testnode.Config{}, func(t *testing.T, f *fleet) {
 		key := middleware.Constant("backend").And(middleware.Constant("all"))
 		var sites []http.Handler

@@ -9,11 +9,13 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/limittest"
+	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 // A gateway replaces all its routes twice, and the servers have room for only one set at a time.
 func TestServersFollowTheRoutesOfAGateway(t *testing.T) {
+	scale.SkipIfSmall(t)
 	withFleet(t, testnode.Config{}, func(t *testing.T, f *fleet) {
 		const routes = 600
 		gateway := f.launch().node

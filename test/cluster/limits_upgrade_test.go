@@ -23,7 +23,7 @@ func inEachTopology(t *testing.T, limit jatah.Limit, test func(t *testing.T, rep
 		test(t, []instance{only, only, only})
 	})
 	t.Run("peers", func(t *testing.T) {
-		scale.SkipIfShort(t)
+		scale.SkipIfSmall(t)
 		synctest.Test(t, func(t *testing.T) {
 			var peers []instance
 			for _, node := range threeNodes(t).Nodes() {
@@ -33,6 +33,7 @@ func inEachTopology(t *testing.T, limit jatah.Limit, test func(t *testing.T, rep
 		})
 	})
 	t.Run("instances", func(t *testing.T) {
+		scale.SkipIfSmall(t)
 		withFleet(t, testnode.Config{}, func(t *testing.T, f *fleet) { test(t, f.deploy(3, limit)) })
 	})
 }
@@ -126,6 +127,7 @@ func TestIdleTimeAfterAnOverrideRefillsTheKey(t *testing.T) {
 }
 
 func TestANewOwnerKnowsWhenAnOverrideEnded(t *testing.T) {
+	scale.SkipIfSmall(t)
 	for name, move := range map[string]func(f *fleet){
 		"crash":           func(f *fleet) { f.Kill(ownerOf(f.Cluster, "api", "ada")) },
 		"rolling restart": func(f *fleet) { f.RollingRestart(3*time.Second, 1, 2, 3) },

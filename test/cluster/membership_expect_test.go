@@ -32,11 +32,12 @@ type budgetPeers struct {
 }
 
 // forEachLastPeer runs f once for each peer, because the leader and the others take different paths.
+// The default scale has only the first, except under the race detector.
 func forEachLastPeer(t *testing.T, size, expected int, f func(p *budgetPeers, last int, others []int)) {
 	t.Parallel()
 	cfg := testnode.Config{Join: testnode.Addrs(size), Expect: expected, Limits: []jatah.Limit{{Name: "budget",
 		Rate: jatah.PerDay(2 * halfBudget), Algorithm: jatah.FixedWindow, Fallback: jatah.FallbackWait}}}
-	for last := 1; last <= size; last++ {
+	for last := 1; last <= size && (last == 1 || scale.Pick(scale.Race, true)); last++ {
 		synctest.Test(t, func(t *testing.T) {
 			c := testnode.NewCluster(t, scale.FirstSeed())
 			c.SetConditions(checked.LAN)

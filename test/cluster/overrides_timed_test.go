@@ -120,6 +120,7 @@ func TestHarmlessEndsAreAccepted(t *testing.T) {
 
 // A replica is cut off, and changes keys whose permanent overrides it has never seen.
 func TestATimedOverrideKeepsThePermanentOneThatItsNodeLacks(t *testing.T) {
+	skipIfSmallUnlessRace(t)
 	simulate(t, func(t *testing.T) {
 		cfg := withAPI("")
 		cfg.SyncInterval = time.Second // makes the idle minutes cheap

@@ -195,6 +195,7 @@ func (p *pods) failuresLogged() (n int) {
 }
 
 func TestACPULimitCostsNoTokenAndDeniesNobody(t *testing.T) {
+	skipIfSmallUnlessRace(t)
 	t.Parallel()
 	for _, spec := range scale.Rows(2,
 		podSpec{Stateful: 3, Limited: 1}, podSpec{Stateful: 3, Instances: 6, Limited: 9},
@@ -259,6 +260,7 @@ func TestWithoutCPULimitsACallerWithAnUntoldTimeoutGetsAnAnswer(t *testing.T) {
 }
 
 func TestALoweredForwardTimeoutKeepsItsShortWaits(t *testing.T) {
+	skipIfSmallUnlessRace(t)
 	t.Parallel()
 	withAndWithoutLimits(t, podSpec{Stateful: 3, ForwardTimeout: 10 * time.Millisecond}, func(p *pods) {
 		p.crashAfter(1437*time.Millisecond, 2, true)
@@ -295,6 +297,7 @@ func TestAHotKeyStaysLocalInPods(t *testing.T) {
 
 // An instance fails while it has allowances. All servers are healthy, and each key asks for three bursts.
 func TestAFailedInstanceSendsNobodyToTheFallback(t *testing.T) {
+	skipIfSmallUnlessRace(t)
 	t.Parallel()
 	const ms = time.Millisecond
 	type row struct {
@@ -329,6 +332,7 @@ func TestAFailedInstanceSendsNobodyToTheFallback(t *testing.T) {
 
 // An overloaded owner answers after 120 ms, for as long as the overload lasts.
 func TestALatePodIsSkippedAndReported(t *testing.T) {
+	skipIfSmallUnlessRace(t)
 	t.Parallel()
 	withAndWithoutLimits(t, podSpec{Stateful: 3}, func(p *pods) {
 		p.DelayTo(2, []int{1, 3}, 120*time.Millisecond, 120*time.Millisecond)

@@ -107,6 +107,7 @@ func TestMoreCustomersThanPosts(t *testing.T) {
 }
 
 func TestALargeQuotaWithASmallBurstStaysLocal(t *testing.T) {
+	skipIfSmallUnlessRace(t)
 	t.Parallel()
 	limits := []jatah.Limit{
 		{Rates: []jatah.Rate{jatah.PerMinute(300), jatah.PerHour(1000)}},
@@ -135,6 +136,7 @@ func TestALargeQuotaWithASmallBurstStaysLocal(t *testing.T) {
 
 // Only a customer's first request at a replica waits, for the owner to accept that quota.
 func TestAQuotaForEachCustomerStaysLocal(t *testing.T) {
+	skipIfSmallUnlessRace(t)
 	t.Parallel()
 	const customers, cost = 300, 60
 	quotaFleet{limits: []jatah.Limit{calendarDay("api", 1000)}, instances: 2}.run(t, func(t *testing.T, f quotaFleet) {
