@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/test/kit/checked"
+	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/scale"
 	"github.com/jatah-io/jatah/test/kit/testnode"
 )
@@ -14,7 +15,6 @@ import (
 // Three nodes on real sockets keep one limit together.
 func TestThreeNodes(t *testing.T) {
 	scale.SkipIfShort(t)
-	ctx := t.Context()
 	var nodes []*jatah.Node
 	var join []string
 	for i := range 3 {
@@ -27,19 +27,10 @@ func TestThreeNodes(t *testing.T) {
 	for _, n := range nodes {
 		limits = append(limits, testnode.Limit(t, n, jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 30}))
 	}
-	admitted, owed := 0, 0
-	for i := range 200 {
-		d := limits[i%3].Take(ctx, "k", 1)
-		if d.Err != nil {
-			t.Fatal(d.Err)
-		}
-		if d.OK {
-			admitted++
-		}
-		if d.OK && d.Source == jatah.SourceFallback {
-			owed++
-		}
-	}
+	calls := testnode.RouteTo(t, limits...).Send("k", 200, 0)
+	expect.Equal(t, "errors", calls.Failed(), 0)
+	admitted := calls.Allowed()
+	owed := calls.Count(func(d testnode.Call) bool { return d.OK && d.Source == jatah.SourceFallback })
 	// A busy machine may stall a node, and that is a fault. The others then spend their fallback shares, and the
 	// paused node may allow one more burst.
 	most := 30 + owed

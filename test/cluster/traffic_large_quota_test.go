@@ -8,6 +8,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/test/kit/expect"
 	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 // This file has the slow quotas above 500, which nodes decide locally if they know the key's balance.
@@ -33,19 +34,12 @@ func TestADowngradeIsExact(t *testing.T) {
 			api.withDaily(c.from).Take(0, "acme", c.used)
 			api = api.withDaily(c.to)
 			api.serveVisitors(3)
-			left, passed := max(0, c.to-c.used), int64(0)
+			left := max(0, c.to-c.used)
+			calls := testnode.Send(int(left)+60, 0, func(call int) jatah.Decision { return api.Take(call+1, "acme", 1) })
 			var told balances
-			for call := range int(left) + 60 {
-				d := api.Take(call+1, "acme", 1)
-				if call == 0 {
-					told.add(d, max(0, left-1), c.to)
-				}
-				if d.OK {
-					passed++
-				}
-			}
+			told.add(calls[0].Decision, max(0, left-1), c.to)
 			expect.Equal(t, fmt.Sprint(c, ": wrong balances in the first call"), told.Guessed+told.Wrong, 0)
-			expect.Equal(t, fmt.Sprint(c, ": calls that have passed"), passed, left)
+			expect.Equal(t, fmt.Sprint(c, ": calls that have passed"), calls.Allowed(), int(left))
 		})
 	}
 }

@@ -95,18 +95,13 @@ func TestReserveDeniesAFloodLocallyAndGivesItTheRate(t *testing.T) {
 	queue := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Algorithm: jatah.LeakyBucket, Queue: 4}
 	for atOnce, limit := range map[int]jatah.Limit{25: tenASecond, 5: queue} {
 		awayFromTheOwner(t, limit, func(t *testing.T, _ *testnode.Cluster, l *jatah.Limiter, key string) {
-			forwarded, passed := 0, 0
+			var load testnode.Load
 			for began := time.Now(); time.Since(began) < 2*time.Second; time.Sleep(time.Millisecond) {
-				d := l.Reserve(t.Context(), key, 1, 500*time.Millisecond)
-				if d.Source == jatah.SourceOwner {
-					forwarded++
-				}
-				if d.OK {
-					passed++
-				}
+				load.Do(func() jatah.Decision { return l.Reserve(t.Context(), key, 1, 500*time.Millisecond) })
 			}
-			expect.InRange(t, "calls that asked the owner", forwarded, 0, 80)
-			expect.InRange(t, "calls that passed", passed, atOnce+18, atOnce+20)
+			calls := load.Flush()
+			expect.InRange(t, "calls that asked the owner", calls.From(jatah.SourceOwner), 0, 80)
+			expect.InRange(t, "calls that passed", calls.Allowed(), atOnce+18, atOnce+20)
 		})
 	}
 }
