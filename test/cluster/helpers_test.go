@@ -97,10 +97,10 @@ func problemsOf(tb testing.TB, n *jatah.Node, check string) []inspect.Finding {
 }
 
 // setLimitsAt replaces the own limits of the nodes.
-func setLimitsAt(tb testing.TB, nodes []*jatah.Node, limits ...jatah.Limit) {
-	tb.Helper()
+func setLimitsAt(t *testing.T, nodes []*jatah.Node, limits ...jatah.Limit) {
+	t.Helper()
 	for _, n := range nodes {
-		limittest.SetLimits(tb, n, limits...)
+		limittest.SetLimits(t, n, limits...)
 	}
 }
 

@@ -93,7 +93,7 @@ func SetOverride(t testing.TB, n *jatah.Node, limit string, overrides ...jatah.O
 }
 
 // SetLimits replaces the node's own limits.
-func SetLimits(t testing.TB, n *jatah.Node, limits ...jatah.Limit) {
+func SetLimits(t *testing.T, n *jatah.Node, limits ...jatah.Limit) {
 	t.Helper()
 	if err := testnode.SetLimits(n, limits...); err != nil {
 		t.Fatal(err)
