@@ -7,8 +7,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bench/internal/measure"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
-	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 // severalLimits returns a node alone with n limits. The last has the given rate, and the others allow everything.

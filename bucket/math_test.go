@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestBurstMathEdgeCases(t *testing.T) {

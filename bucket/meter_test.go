@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/errtext"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestRuleProperties(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestLogRemoveDropsExactlyTheGivenRange(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // The first lookup of a process reports an unknown name if it cannot open the resolver's configuration.

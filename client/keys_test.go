@@ -7,8 +7,8 @@ import (
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/frontend/bodies"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/testclient"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 func TestKeysAreListedWithTheirExactBytes(t *testing.T) {
@@ -21,7 +21,7 @@ func TestKeysAreListedWithTheirExactBytes(t *testing.T) {
 		var got []client.Key
 		for cursor, more := "", true; more; more = cursor != "" {
 			path := "/v1/keys?limit=api&count=1&cursor=" + url.QueryEscape(cursor)
-			page, err := testclient.Get[bodies.KeyPage](t.Context(), c, path)
+			page, err := testhttp.Get[bodies.KeyPage](t.Context(), c, path)
 			if err != nil || len(page.Keys) != 1 {
 				t.Fatalf("page = %+v, %v, want one key", page, err)
 			}
@@ -31,7 +31,7 @@ func TestKeysAreListedWithTheirExactBytes(t *testing.T) {
 			cursor = page.Next
 		}
 		expect.Equal(t, "keys", got, want)
-		_, err := testclient.Get[bodies.KeyPage](t.Context(), c, "/v1/keys?limit=no")
+		_, err := testhttp.Get[bodies.KeyPage](t.Context(), c, "/v1/keys?limit=no")
 		wantError(t, "an unknown limit", err, client.ErrUnknownLimit)
 	})
 }

@@ -4,7 +4,7 @@ import (
 	"runtime/debug"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/leaks"
+	"github.com/jatah-io/jatah/internal/testkit/leaks"
 )
 
 // TestMain fails if the tests leave a goroutine running.

@@ -5,7 +5,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/netlab"
+	"github.com/jatah-io/jatah/internal/testkit/netlab"
 )
 
 func TestAddressOfAHostWithDocker(t *testing.T) {

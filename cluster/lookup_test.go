@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // slowDNS gives every name the address of host 1, or fails, after a delay.

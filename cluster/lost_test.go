@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/wire"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // backdate makes the losses that the nodes remember older, because a week is long even in virtual time.

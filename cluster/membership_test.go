@@ -11,8 +11,8 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/internal/rpc"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestNodesFindEachOther(t *testing.T) {

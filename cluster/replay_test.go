@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // An attacker replays the packets of a dead process after memberlist has forgotten it. The process may count as a

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestParseSeed(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // Nodes have the same secrets in different orders, as during a rotation. They start together or staggered, with packet

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/internal/stream"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // A few tests on real sockets, on loopback. They wait for conditions, never for a time.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestUrgentMessagesPassABlockedHandler(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 var anySecret = []byte("0123456789abcdef")

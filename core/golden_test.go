@@ -3,7 +3,7 @@ package core
 import (
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/golden"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 )
 
 func TestGoldenOfInstances(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestRenewalsKeepTheirPaceWhenTheLimitComesBackWithoutPermits(t *testing.T) {

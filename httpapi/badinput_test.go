@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // badTakes are the bodies that take, refund and charge reject, each with what

@@ -12,7 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/frontend/bodies"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestDoctor(t *testing.T) {

@@ -5,9 +5,8 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/frontend/auth"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/substr"
-	"github.com/jatah-io/jatah/test/kit/testhttp"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 func TestADefinitionStandsForAName(t *testing.T) {
@@ -30,7 +29,7 @@ func TestADefinitionStandsForAName(t *testing.T) {
 		{"PUT /v1/limits/1%2Fh", `{"rate":"5/s"}`, 400, `looks like a rate`},
 	} {
 		method, path, _ := strings.Cut(step.call, " ")
-		if w := a.call(method, path, step.body); w.Code != step.status || !substr.InOrder(w.Body.String(), step.has) {
+		if w := a.call(method, path, step.body); w.Code != step.status || !expect.InOrder(w.Body.String(), step.has) {
 			t.Errorf("%s %s: got %d %s, want %d with %s", step.call, step.body, w.Code, w.Body, step.status, step.has)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/frontend/bodies"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestKeysComeInPagesAndCanBeNamedAgain(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/testhttp"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 func TestWithoutTokensCallsStayOnLoopback(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/connections"
-	"github.com/jatah-io/jatah/test/kit/testhttp"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 // serveSecure serves handler with TLS. Each handshake calls onHello.

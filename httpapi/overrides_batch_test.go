@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah/internal/frontend/bodies"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 const putBatch = "PUT /v1/overrides/batch"

@@ -5,8 +5,8 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/test/kit/testhttp"
-	"github.com/jatah-io/jatah/test/kit/testnode"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // Anybody can forge a preflight, so it must not use up a total. And a real one must not be locked out for good.

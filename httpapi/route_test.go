@@ -5,8 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/substr"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // A request may name its route instead of its cost; the limit knows what that costs.
@@ -40,7 +39,7 @@ func TestARouteStandsForItsCost(t *testing.T) {
 			{"/v1/take", `{"limit":"nope","key":"u","route":"/a"}`, 404, "unknown-limit"},
 		} {
 			r := a.call("POST", c.path, c.body)
-			if r.Code != c.status || !substr.InOrder(r.Body.String(), c.want) {
+			if r.Code != c.status || !expect.InOrder(r.Body.String(), c.want) {
 				t.Errorf("%s %s: %d %s; want %d and %s", c.path, c.body, r.Code, r.Body, c.status, c.want)
 			}
 		}

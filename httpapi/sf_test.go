@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/frontend/render"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // policyItem is a structured-field item after RFC 9651: a string with the integer parameters q and w.

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/testhttp"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 func TestTakeAllByteForByte(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/testkit/checker"
 	"github.com/jatah-io/jatah/model"
-	"github.com/jatah-io/jatah/test/kit/checker"
 )
 
 // This file is the section "Hourly and daily quotas" of docs/how-to/local-decisions.md, for the checker.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/checker"
 	"github.com/jatah-io/jatah/model"
-	"github.com/jatah-io/jatah/test/kit/checker"
 )
 
 // How fast and how accurate the cluster is during faults depends on luck, so no rule can bound it for each run.

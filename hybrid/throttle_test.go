@@ -10,9 +10,9 @@ import (
 
 	. "github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/usage"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/model"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 // A role is what a node of three is to the key "k".

@@ -7,9 +7,8 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/middleware"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/substr"
 )
 
 // startFromEnv starts a node with variables, which are pairs of name and value. Its limit is 10 a day.
@@ -78,7 +77,7 @@ func TestAClusterBeyondLoopbackRefusesToCountByAddress(t *testing.T) {
 		err, _ := recover().(error)
 		expect.Is(t, "the panic", err, middleware.ErrConfig)
 		const want = "Config.TrustedProxies ... JATAH_TRUSTED_PROXIES=10.0.1.0/24 ... =loopback ... =1 ... =none"
-		if !substr.InOrder(fmt.Sprint(err), want) {
+		if !expect.InOrder(fmt.Sprint(err), want) {
 			t.Errorf("Limit panicked with %q, want %q", err, want)
 		}
 	}()

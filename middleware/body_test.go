@@ -15,9 +15,9 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/middleware"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 var errBroken = errors.New("broken off")

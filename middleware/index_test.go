@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/test/kit/scale"
-	"github.com/jatah-io/jatah/test/kit/testnode"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // A ruleMaker makes random rules and requests from few words, so that they often meet.

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	m "github.com/jatah-io/jatah/middleware"
-	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 func TestByQueryChargesEveryKeyThatTheApplicationMayRead(t *testing.T) {

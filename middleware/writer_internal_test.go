@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // through serves one request with a wrapped writer. It returns the response and the writer's record.

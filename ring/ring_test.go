@@ -11,8 +11,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func mustNew(t testing.TB, cfg Config, members ...string) *Ring {

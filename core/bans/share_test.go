@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/core/fanout"
 	"github.com/jatah-io/jatah/internal/lib/clock"
 	"github.com/jatah-io/jatah/internal/lib/wire"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 var forAnHour = NewPolicy(1, time.Hour, time.Hour, time.Hour)

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/clock"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 var scopeR, scopeA, scopeB = &Scope{Rule: "r"}, &Scope{Rule: "a"}, &Scope{Rule: "b"}

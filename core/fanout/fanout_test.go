@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/lib/wire"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // Arbitrary bytes are either rejected or decode to a request with the same encoding.

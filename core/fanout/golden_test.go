@@ -3,7 +3,7 @@ package fanout
 import (
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/golden"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 )
 
 func TestGolden(t *testing.T) {

@@ -9,9 +9,8 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/model"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/substr"
 )
 
 func perMinute(count, burst int64) spec.Spec {
@@ -44,7 +43,7 @@ func TestTheAdviceHasTheNumbersOfTheLimit(t *testing.T) {
 		{10, 30, inHybrid, "Raise `burst` to 120. ... by 210 tokens"},
 		{10, 300, daily, "to 54000. Or set `mode: hybrid`, and raise `burst` to 12000 if costs above 250 are common."},
 	} {
-		if got := adviseLocal(c.spec, c.nodes, c.cost); !substr.InOrder(got, c.want) {
+		if got := adviseLocal(c.spec, c.nodes, c.cost); !expect.InOrder(got, c.want) {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}
@@ -70,7 +69,7 @@ func TestWaitsAreSummedOverNodesAndTheAvoidableComeFirst(t *testing.T) {
 	}}
 	w.checkWaits()
 	const want = "worst ... spread ... 100 of its last 110 ... main ... strict"
-	if len(w.out) != 3 || !substr.InOrder(fmt.Sprint(w.out), want) {
+	if len(w.out) != 3 || !expect.InOrder(fmt.Sprint(w.out), want) {
 		t.Errorf("got %+v, want three findings: %q", w.out, want)
 	}
 }

@@ -16,8 +16,7 @@ import (
 	"github.com/jatah-io/jatah/core/fanout"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/substr"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // well is a node with nothing wrong.
@@ -232,7 +231,7 @@ func wantFinding(t *testing.T, what string, got []inspect.Finding, note bool, wa
 		expect.Equal(t, what+": findings", got, nil)
 	case len(got) != 1, got[0].Advice == "":
 		t.Errorf("%s: got %+v, want one finding with advice", what, got)
-	case got[0].Note != note, !substr.InOrder(got[0].Problem+" "+got[0].Advice, want):
+	case got[0].Note != note, !expect.InOrder(got[0].Problem+" "+got[0].Advice, want):
 		t.Errorf("%s: got %+v, want Note = %t and %q", what, got[0], note, want)
 	}
 }

@@ -10,9 +10,8 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/substr"
-	"github.com/jatah-io/jatah/test/kit/testlog"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
 func TestEventsAreARing(t *testing.T) {
@@ -134,7 +133,7 @@ func TestMembersComeAndGo(t *testing.T) {
 	x.view("n1", "n9")
 	x.expect("a view that was overtaken")
 	x.view("n1", "a", "b", "c", "d", "e", "f", "g", "h", "i", "j")
-	if e := x.log.after(x.seen); len(e) != 1 || !substr.InOrder(e[0].Text, "10 ... a, b, c, d, e, f, g, h and 2 more") {
+	if e := x.log.after(x.seen); len(e) != 1 || !expect.InOrder(e[0].Text, "10 ... a, b, c, d, e, f, g, h and 2 more") {
 		t.Errorf("many at once: %+v", e)
 	}
 }
@@ -272,7 +271,7 @@ func TestAFailureIsLoggedBeforeTheReturn(t *testing.T) {
 	x.view("n1", "-n2")
 	x.view("n1", "n2'")
 	x.after(takeoverTimeout)
-	if log := x.lines.String(); !substr.InOrder(log, "member failed ... member is back") {
+	if log := x.lines.String(); !expect.InOrder(log, "member failed ... member is back") {
 		t.Errorf("the log is:\n%s", log)
 	}
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestDurationsAreRoundedUp(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah/internal/lib/keyscan"
 	"github.com/jatah-io/jatah/internal/lib/topk"
 	"github.com/jatah-io/jatah/internal/lib/wire"
-	"github.com/jatah-io/jatah/test/kit/golden"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 )
 
 // A member of the previous release calls these topics, so the inspector must still serve them.

@@ -13,8 +13,8 @@ import (
 	"github.com/jatah-io/jatah/internal/lib/topk"
 	"github.com/jatah-io/jatah/internal/lib/wire"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // Any answer is rejected or merged, and never makes a count negative.

@@ -6,7 +6,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestElection(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/nodeerr"
-	"github.com/jatah-io/jatah/test/kit/golden"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 )
 
 func TestGoldenOfSwaps(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"github.com/jatah-io/jatah/core/internal/published"
 	"github.com/jatah-io/jatah/internal/lib/replicated"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 var mergedName = published.OverrideName("api", spec.Override{Key: "ada"})

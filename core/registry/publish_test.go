@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestALimitThatLacksItsParentHoldsUpNoOtherChange(t *testing.T) {

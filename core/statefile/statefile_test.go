@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/golden"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // The golden samples of whole files are in test/cluster, because only a node can write them.

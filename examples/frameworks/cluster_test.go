@@ -14,9 +14,9 @@ import (
 
 	"github.com/jatah-io/jatah"
 	jatahfiber "github.com/jatah-io/jatah/contrib/fiber"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/middleware"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/testhttp"
 )
 
 func TestFiberCountsWrongPasswordsOnThreeNodes(t *testing.T) {

@@ -19,9 +19,9 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/lib/proc"
-	"github.com/jatah-io/jatah/test/kit/launch"
-	"github.com/jatah-io/jatah/test/kit/proctest"
-	"github.com/jatah-io/jatah/test/kit/testnode"
+	"github.com/jatah-io/jatah/internal/testkit/launch"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestMain(m *testing.M) { proctest.Main(m, main) }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/chans"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestPollingNeverBlocks(t *testing.T) {

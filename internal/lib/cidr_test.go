@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/lib/cidr"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // plainParse is Parse by way of netip.

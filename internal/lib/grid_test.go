@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/clock"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestWaitsEndOnTheGrid(t *testing.T) {

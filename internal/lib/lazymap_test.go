@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/lib/lazymap"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestAMapIsMadeByItsFirstWrite(t *testing.T) {

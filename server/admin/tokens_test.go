@@ -14,11 +14,11 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/server/admin"
-	"github.com/jatah-io/jatah/test/kit/testhttp"
-	"github.com/jatah-io/jatah/test/kit/testlog"
-	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 func TestNewNeedsTokensOrInsecure(t *testing.T) {

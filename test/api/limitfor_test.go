@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/testnode"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestLimitForHasTheQuotaOfTheKey(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/limitsfile"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 var monthlyCalls = jatah.Limit{Name: "calls", Rate: jatah.PerMonth(1000), Algorithm: jatah.FixedWindow,

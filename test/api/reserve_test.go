@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // Each row asks for a second token, when the limit has had only one.

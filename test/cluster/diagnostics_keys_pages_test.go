@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/testnode"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // The owners keep names for the next pages of a listing. Another listing must not get them, because they lack new keys.

@@ -9,14 +9,13 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/checked"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/ring"
-	"github.com/jatah-io/jatah/test/kit/checked"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/limittest"
-	"github.com/jatah-io/jatah/test/kit/scale"
-	"github.com/jatah-io/jatah/test/kit/substr"
-	"github.com/jatah-io/jatah/test/kit/testlog"
-	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 func TestALossIsReported(t *testing.T) {
@@ -135,7 +134,7 @@ func checkLoss(cc *checked.Cluster, wantLoss bool, began time.Time) {
 		cc.T.Errorf("time of the loss: got %v, want about %v", at, began)
 	}
 	findings := fmt.Sprint(diagnosisAt(cc.T, first.Node()).Findings)
-	if found := substr.InOrder(findings, fmt.Sprintf("%.1f%% ... %s", share, at.Format(time.RFC3339))); found != wantLoss {
+	if found := expect.InOrder(findings, fmt.Sprintf("%.1f%% ... %s", share, at.Format(time.RFC3339))); found != wantLoss {
 		cc.T.Errorf("the doctor reports a loss: got %t, want %t: %s", found, wantLoss, findings)
 	}
 }

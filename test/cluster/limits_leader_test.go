@@ -8,9 +8,9 @@ import (
 	"github.com/jatah-io/jatah/core/fanout"
 	"github.com/jatah-io/jatah/internal/lib/wire"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/limittest"
-	"github.com/jatah-io/jatah/test/kit/testnode"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestOnlyTheLeaderMakesAConditionalChange(t *testing.T) {

@@ -11,11 +11,11 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/test/kit/checked"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/limittest"
-	"github.com/jatah-io/jatah/test/kit/scale"
-	"github.com/jatah-io/jatah/test/kit/testnode"
+	"github.com/jatah-io/jatah/internal/testkit/checked"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // meshed is the transport of a node behind a mesh's proxy. Like Envoy's TLS inspector, the proxy passes nothing on

@@ -13,13 +13,12 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/test/kit/checked"
-	"github.com/jatah-io/jatah/test/kit/envelope"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/limittest"
-	"github.com/jatah-io/jatah/test/kit/scale"
-	"github.com/jatah-io/jatah/test/kit/substr"
-	"github.com/jatah-io/jatah/test/kit/testnode"
+	"github.com/jatah-io/jatah/internal/testkit/checked"
+	"github.com/jatah-io/jatah/internal/testkit/checker"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // udpRule reports whether a firewall drops a datagram.
@@ -119,7 +118,7 @@ func TestPeersShareALimitWhereverTCPWorks(t *testing.T) {
 				time.Sleep(scale.Pick(5*time.Second, 2*time.Minute)) // beyond Grace
 				w.admits("later", 5, 12)
 				w.admits("first", 1, 0)
-				if notes := w.tunnels(); !substr.InOrder(notes, c.notes) {
+				if notes := w.tunnels(); !expect.InOrder(notes, c.notes) {
 					w.T.Errorf("the doctor notes %q, want %q", notes, c.notes)
 				}
 			})
@@ -237,7 +236,7 @@ func TestTunnelsDelayNoFailover(t *testing.T) {
 				}
 			}
 			w.T.Logf("the failover of n%d took %v", victim, time.Since(began))
-			expect.InRange(w.T, "time of the failover", time.Since(began), 0, envelope.Lease*7/10)
+			expect.InRange(w.T, "time of the failover", time.Since(began), 0, checker.Lease*7/10)
 		})
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/core/registry"
 	"github.com/jatah-io/jatah/internal/spec"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/testnode"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // daily gives the keys of a target a quota, for a time or, with 0, permanently.

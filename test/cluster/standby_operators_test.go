@@ -11,9 +11,9 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/contrib/metrics"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/ring"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/testlog"
 )
 
 // This file has what operators see of standbys.

@@ -11,12 +11,11 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/limittest"
-	"github.com/jatah-io/jatah/test/kit/scale"
-	"github.com/jatah-io/jatah/test/kit/substr"
-	"github.com/jatah-io/jatah/test/kit/testlog"
-	"github.com/jatah-io/jatah/test/kit/testnode"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // leaveUsageAndBlock runs a standalone node, which takes 40 tokens of the key k, and blocks the key evil.
@@ -141,7 +140,7 @@ func TestAnEmbeddedNodeKeepsAnUnusableFileAndReportsIt(t *testing.T) {
 				expect.Equal(t, what+": remaining", limittest.Peek(t, l, "k").Remaining, 100)
 				expect.Equal(t, what+": the block stays", l.Take(t.Context(), "evil", 1).Blocked, true)
 				p := problemsOf(t, n, "state")
-				if len(p) != 1 || !substr.InOrder(p[0].Problem+p[0].Advice, "n1.state ... "+c.says) {
+				if len(p) != 1 || !expect.InOrder(p[0].Problem+p[0].Advice, "n1.state ... "+c.says) {
 					t.Errorf("%s: the doctor reports %v", what, p)
 				}
 				if name == "n1" {

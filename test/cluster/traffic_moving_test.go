@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/scale"
-	"github.com/jatah-io/jatah/test/kit/testnode"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // This follows "When you need servers" in docs/how-to/embed-in-production.md, and then goes the same way back.

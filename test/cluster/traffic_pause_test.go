@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/test/kit/limittest"
-	"github.com/jatah-io/jatah/test/kit/testnode"
+	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestAFallbackThatDeniesOutlastsAShortPauseOfTheOwner(t *testing.T) {

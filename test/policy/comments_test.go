@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // The compiler does not read comments, and go doc prints a broken link as plain text. So without this test, a comment

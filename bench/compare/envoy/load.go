@@ -11,7 +11,7 @@ import (
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 
-	"github.com/jatah-io/jatah/test/kit/launch"
+	"github.com/jatah-io/jatah/internal/testkit/launch"
 )
 
 const loadRules = `domain: shop

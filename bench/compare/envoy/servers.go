@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/jatah-io/jatah/internal/lib/proc"
-	"github.com/jatah-io/jatah/test/kit/launch"
+	"github.com/jatah-io/jatah/internal/testkit/launch"
 )
 
 // build puts the program jatah into dir, and ratelimit's service_cmd too unless it cannot be downloaded. Call it in

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/wire"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // sent records and validates the packets that a batcher writes.

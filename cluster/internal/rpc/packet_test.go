@@ -4,8 +4,8 @@ import (
 	"context"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/golden"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 )
 
 // toListener is the header of the packets that a listener accepts.

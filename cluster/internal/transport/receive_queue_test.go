@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/clock"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // A second goroutine reads while a handler is blocked. Datagrams are still handled once, in order and one at a time.

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah/cluster/internal/datagram"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // While the handler is stuck, a tunnel's datagrams wait in bounded memory, and urgent ones still arrive.

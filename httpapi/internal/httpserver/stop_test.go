@@ -19,8 +19,8 @@ import (
 
 	"github.com/jatah-io/jatah/internal/lib/connections"
 	"github.com/jatah-io/jatah/internal/lib/web"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // stoppable is a server that counts the requests that it serves.

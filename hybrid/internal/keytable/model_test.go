@@ -11,7 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/lib/budget"
 	"github.com/jatah-io/jatah/internal/lib/clock"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 type id struct{ table, key string }

@@ -9,9 +9,9 @@ import (
 
 	"github.com/jatah-io/jatah/internal/lib/budget"
 	"github.com/jatah-io/jatah/internal/lib/clock"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/liveheap"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/leaks"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 const keyLen = len("user:00000000")
@@ -31,12 +31,12 @@ func fill(t *Table, n int) *Table {
 
 func TestRecordsAreSmallAndCounted(t *testing.T) {
 	scale.SkipIfQuick(t)
-	b, before := budget.New(0, 0), liveheap.Bytes()
+	b, before := budget.New(0, 0), leaks.LiveHeap()
 	var tables []*Table
 	for n := 4000; n < 40_000; n += n / 3 {
 		tables = append(tables, fill(New(b, budget.Records), n))
 	}
-	grown := liveheap.Bytes() - before
+	grown := leaks.LiveHeap() - before
 	runtime.KeepAlive(tables)
 	if each := int(grown/b.Keys()) - keyLen; each > 55 || b.Bytes() < grown*95/100 {
 		t.Errorf("%d bytes beside a key; the heap grew by %d, and %d are counted", each, grown, b.Bytes())
@@ -140,14 +140,14 @@ func definition(i int) string { return fmt.Sprintf("%0100d/h", i) }
 
 func TestALimitForEachKeyIsCounted(t *testing.T) {
 	scale.SkipIfSmall(t)
-	b, before := budget.New(0, 0), liveheap.Bytes()
+	b, before := budget.New(0, 0), leaks.LiveHeap()
 	table := New(b, budget.Records)
 	for i := range 20_000 {
 		r := user(i)
 		r.Table, r.Meter = definition(i), definition(i)
 		table.Put(r, false)
 	}
-	if grown := liveheap.Bytes() - before; table.Bytes() < grown*8/10 {
+	if grown := leaks.LiveHeap() - before; table.Bytes() < grown*8/10 {
 		t.Errorf("the heap grew by %d bytes, and %d are counted", grown, b.Bytes())
 	}
 	runtime.KeepAlive(table)

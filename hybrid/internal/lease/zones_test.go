@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // inZones returns a member for each letter, which is its zone. A dash names no zone, and a capital is Leaving.

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/hybrid/internal/lease"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/ring"
-	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 // inZones returns a member for each letter, which is its zone and begins its name. A dash names no zone.

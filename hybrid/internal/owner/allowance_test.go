@@ -4,7 +4,7 @@ import (
 	"math"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // A record keeps one watermark for each node, which is that of the node's latest account. So the owner must ignore a

@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 var tenASecond = bucket.Spec{Rates: []bucket.Rate{bucket.Per(10, time.Second)}, Burst: 100}

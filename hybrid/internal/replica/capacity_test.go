@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/lib/budget"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // A node without max_memory may have stored any amount before, and an owner must take all of it.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/wire"
-	"github.com/jatah-io/jatah/test/kit/golden"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 )
 
 // midHandoff is a trio in which c has just become the owner, and a its backup. The handoff waits for trio.run.

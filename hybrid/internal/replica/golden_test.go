@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/lib/wire"
-	"github.com/jatah-io/jatah/test/kit/golden"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 )
 
 var keptHistory = history{{cluster: 1, from: 2, to: position{3, 4}, since: hour - 6, until: hour - 5}}

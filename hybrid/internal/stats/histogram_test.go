@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestDurationsAreCountedInTheRightBuckets(t *testing.T) {

@@ -9,9 +9,9 @@ import (
 
 	"github.com/jatah-io/jatah/internal/lib/budget"
 	"github.com/jatah-io/jatah/internal/lib/clock"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/liveheap"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/leaks"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 const start = clock.Instant(1000 * time.Hour)
@@ -120,12 +120,12 @@ func TestTheBudgetCoversTheHeap(t *testing.T) {
 	scale.SkipIfQuick(t)
 	scale.SkipIfShort(t)
 	b := budget.New(0, 256<<20)
-	before := liveheap.Bytes()
+	before := leaks.LiveHeap()
 	h := newHistory(b)
 	for i := range 200_000 {
 		deny(h, "api", "user-"+strconv.Itoa(i), 0)
 	}
-	if used := liveheap.Bytes() - before; used > b.Bytes() {
+	if used := leaks.LiveHeap() - before; used > b.Bytes() {
 		t.Errorf("the heap has grown by %d bytes, but only %d are counted", used, b.Bytes())
 	}
 	runtime.KeepAlive(h)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/lib/clock"
 	"github.com/jatah-io/jatah/internal/lib/topk"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestATickVisitsOnlyTheLimitsInUse(t *testing.T) {

@@ -7,8 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/substr"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // resolver trusts the networks named; the header may be empty.
@@ -342,7 +341,7 @@ func TestConfigErrorsSayWhatToDo(t *testing.T) {
 	} {
 		r, err := New(c.c)
 		expect.Equal(t, "resolver beside an error", r, nil)
-		if err == nil || !substr.InOrder(err.Error(), c.says) {
+		if err == nil || !expect.InOrder(err.Error(), c.says) {
 			t.Errorf("%+v: %v; want %s", c.c, err, c.says)
 		}
 	}

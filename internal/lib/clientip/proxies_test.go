@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/scale"
-	"github.com/jatah-io/jatah/test/kit/substr"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestParseTrust(t *testing.T) {
@@ -63,7 +63,7 @@ func TestParseTrustSaysWhatToDo(t *testing.T) {
 		{"2000::/3", "their number, such as 1"},
 	} {
 		got, err := ParseTrust(strings.Split(c.in, ","))
-		if err == nil || !substr.InOrder(err.Error(), c.says) {
+		if err == nil || !expect.InOrder(err.Error(), c.says) {
 			t.Errorf("%q: %v, %v; want %q", c.in, got, err, c.says)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestTheTreeFindsTheSameTemplatesAsALinearSearch(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // The values of these records have one letter for each part, or a dash.

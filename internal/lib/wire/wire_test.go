@@ -6,7 +6,7 @@ import (
 	"math"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func writeSample(w *Writer) {

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/sitelog"
 	"github.com/jatah-io/jatah/server/internal/advise/accesslog"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/scale"
-	"github.com/jatah-io/jatah/test/kit/sitelog"
 )
 
 func sourcesOf(log []byte) []accesslog.Source {

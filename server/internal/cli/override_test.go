@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // An operator pastes the printed commands into a shell, and clients choose the keys in them.

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // Callers choose keys, so a key must neither control an operator's terminal nor forge a line.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 const anchoredFile = `

@@ -3,7 +3,7 @@ package config
 import (
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestCostsOfRoutes(t *testing.T) {

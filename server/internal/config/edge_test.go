@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/middleware"
-	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 const edgeFile = `

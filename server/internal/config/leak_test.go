@@ -3,7 +3,7 @@ package config
 import (
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/leaks"
+	"github.com/jatah-io/jatah/internal/testkit/leaks"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }

@@ -16,12 +16,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/scale"
-	"github.com/jatah-io/jatah/test/kit/substr"
-	"github.com/jatah-io/jatah/test/kit/testca"
-	"github.com/jatah-io/jatah/test/kit/testlog"
-	"github.com/jatah-io/jatah/test/kit/testnode"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testca"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // reloadingNode is a node alone with its reloader, whose files are in dir.
@@ -204,7 +203,7 @@ func TestAFileThatIsMissing(t *testing.T) {
 		remove()
 		time.Sleep(time.Minute)
 		g.expect("deleted", 0, 1, "api=5/min")
-		if !substr.InOrder(g.rejections(), g.file("jatah.yaml")) {
+		if !expect.InOrder(g.rejections(), g.file("jatah.yaml")) {
 			t.Error("the log does not name the missing file")
 		}
 		g.save("jatah.yaml", oneLimit)
@@ -279,7 +278,7 @@ func TestARejectedConfigurationChangesNothing(t *testing.T) {
 				g.expect("a bad file", 0, 1, "jobs="+defined[0].Rate.String())
 				expect.Equal(t, "successful", g.successful(), false)
 				for _, want := range c.want {
-					if !substr.InOrder(g.rejections(), want) {
+					if !expect.InOrder(g.rejections(), want) {
 						t.Errorf("the log does not say %s", want)
 					}
 				}
@@ -339,7 +338,7 @@ func TestPartsChangeWithTheLimits(t *testing.T) {
 		g.save("jatah.yaml", twoLimits)
 		g.reload("a test", g.last.Reread())
 		g.expect("a part rejects", 0, 1, "api=5/min", "old=1/s")
-		if present != "" || !substr.InOrder(g.rejections(), reject.Error()) {
+		if present != "" || !expect.InOrder(g.rejections(), reject.Error()) {
 			t.Errorf("a part that rejected has changed: %q", present)
 		}
 		verdict = nil

@@ -12,9 +12,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/frontend/auth"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/substr"
-	"github.com/jatah-io/jatah/test/kit/testca"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
 // pair returns a new certificate and its key, as PEM.
@@ -68,7 +67,7 @@ func TestFilesThatEverybodyCanReadAreWarnedOf(t *testing.T) {
 		"JATAH_TLS_CERT_FILE=" + at("c.pem"), "JATAH_TLS_KEY_FILE=" + at("k.pem"), "JATAH_TOKENS_FILE=" + at("tokens"),
 	}
 	if got := mustLoad(t, "", environ).Warnings; len(got) != 2 ||
-		!substr.InOrder(fmt.Sprint(got), "k.pem ... "+at("tokens")) {
+		!expect.InOrder(fmt.Sprint(got), "k.pem ... "+at("tokens")) {
 		t.Errorf("got the warnings %q, want one for the key and one for the tokens", got)
 	}
 	environ[2] = "JATAH_TOKENS_FILE=" + at("digests")
@@ -139,7 +138,7 @@ func TestErrorsInTLSAreRejected(t *testing.T) {
 	} {
 		file := write(t, filepath.Join(dir, "jatah.yaml"), content+"\n")
 		if _, err := Read(file, nil, nil).Config(); !errors.As(err, new(Problems)) ||
-			!substr.InOrder(err.Error(), want) {
+			!expect.InOrder(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", content, err, want)
 		} else if strings.Contains(err.Error(), "MHcC") || strings.Contains(err.Error(), "MIG") {
 			t.Errorf("%s: a key is shown: %v", content, err)

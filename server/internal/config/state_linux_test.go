@@ -9,10 +9,10 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/nodeerr"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/limittest"
-	"github.com/jatah-io/jatah/test/kit/scale"
-	"github.com/jatah-io/jatah/test/kit/testnode"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // machine starts nodes in the default directories of one user. Only Linux has the address 127.0.0.2 by default.

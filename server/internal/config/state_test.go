@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/core/nodeconfig"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestAServerHasADefaultStateDirectory(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/server/internal/yamltree"
-	"github.com/jatah-io/jatah/test/kit/scale"
 )
 
 func TestAFileWithTooManyValuesIsRejected(t *testing.T) {

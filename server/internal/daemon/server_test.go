@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/substr"
-	"github.com/jatah-io/jatah/test/kit/testhttp"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 // The node's start can fail at its port and at its files, with the same errors of the system.
@@ -22,7 +22,7 @@ func TestOnlyAFailedListenIsBlamedOnTheAddress(t *testing.T) {
 		t.Errorf("a directory that is not writable: %v", err)
 	}
 	port := fmt.Errorf("bind: %w", &net.OpError{Op: "listen", Addr: &net.TCPAddr{Port: 80}, Err: syscall.EACCES})
-	if err := explainListen(port, "cluster.bind", "--bind"); !substr.InOrder(err.Error(), ":80 ... denied ... --bind") {
+	if err := explainListen(port, "cluster.bind", "--bind"); !expect.InOrder(err.Error(), ":80 ... denied ... --bind") {
 		t.Errorf("a privileged port: %v", err)
 	}
 }

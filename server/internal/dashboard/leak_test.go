@@ -3,7 +3,7 @@ package dashboard
 import (
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/leaks"
+	"github.com/jatah-io/jatah/internal/testkit/leaks"
 )
 
 // TestMain fails if the tests leave a goroutine behind.

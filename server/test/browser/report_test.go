@@ -15,9 +15,9 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/sitelog"
 	"github.com/jatah-io/jatah/server/internal/advise"
 	"github.com/jatah-io/jatah/server/internal/advise/accesslog"
-	"github.com/jatah-io/jatah/test/kit/sitelog"
 )
 
 // openReport opens the report on a log from a file, as a person does. It tries one limit beside the proposal.

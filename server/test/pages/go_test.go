@@ -17,7 +17,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // standard lists the standard packages that a snippet may use without an import.

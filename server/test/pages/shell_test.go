@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 var shell = flag.Bool("shell", false, "run the commands of the pages, each page in namespaces of its own")

@@ -10,9 +10,8 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/netlab"
-	"github.com/jatah-io/jatah/test/kit/substr"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/netlab"
 )
 
 // shellIn runs a command line on a host of the lab.
@@ -90,7 +89,7 @@ func TestHostsWhoseOwnNameIsLoopback(t *testing.T) {
 		return launchWithHosts(t, lab, host, hosts, append(args, "--join", "h1,h2")...)
 	}
 	for _, args := range [][]string{{"--bind", "h1:7946"}, {"--bind", ":7946", "--advertise", "h1"}} {
-		if s := start(1, args...); s.exitCode() != exitFailed || !substr.InOrder(s.Log(), "h1 ... 127.0.1.1") {
+		if s := start(1, args...); s.exitCode() != exitFailed || !expect.InOrder(s.Log(), "h1 ... 127.0.1.1") {
 			t.Errorf("%v: want a failure that names the address, got:\n%s", args, s.Log())
 		}
 	}

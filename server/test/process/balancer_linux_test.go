@@ -15,7 +15,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // Instances that accept no inbound traffic, and know only the address of HAProxy, keep every count through the faults

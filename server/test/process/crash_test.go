@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // keyOf finds a key that the named node owns.

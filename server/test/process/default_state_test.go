@@ -7,9 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/proctest"
-	"github.com/jatah-io/jatah/test/kit/substr"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 // serveAtHome runs serve without a state_dir, for a user with that home directory.
@@ -49,7 +48,7 @@ func TestAServerThatCannotSaveItsStateNamesBothWaysOut(t *testing.T) {
 	for _, home := range []string{"", filepath.Join(configFile(t, ""), "below-a-file")} {
 		s := serveAtHome(t, home, proctest.Addresses(t, 1)[0])
 		expect.Equal(t, "exit code", s.exitCode(), exitFailed)
-		if !substr.InOrder(s.Log(), "state_dir: DIRECTORY ... state_dir: none") {
+		if !expect.InOrder(s.Log(), "state_dir: DIRECTORY ... state_dir: none") {
 			t.Errorf("with the home %q, serve said %q", home, s.Log())
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 func TestDemoKeepsItsPromisesAndLeavesNothingBehind(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/jatah-io/jatah/core/nodeconfig"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/server/internal/config"
-	"github.com/jatah-io/jatah/test/kit/expect"
 )
 
 const (

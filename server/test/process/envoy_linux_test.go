@@ -18,8 +18,8 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 // These tests run both recipes for Envoy in a real Envoy. The one for ext_authz also runs in the tests of all proxies.

@@ -12,9 +12,8 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/lib/clock"
-	"github.com/jatah-io/jatah/test/kit/checker"
-	"github.com/jatah-io/jatah/test/kit/envelope"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/checker"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // These are the faults that test/external/chaos lacks. Their limit has the fallback wait, under which a stall of the
@@ -153,7 +152,7 @@ func TestNoFalseDenialsWhenANodeStallsRepeatedly(t *testing.T) {
 		for i := range 10 {
 			sleep(500 * time.Millisecond)
 			servers[0].signal(syscall.SIGSTOP)
-			sleep(envelope.Lease / time.Duration(1+i%2)) // the node keeps its lease in some stalls, and loses it in others
+			sleep(checker.Lease / time.Duration(1+i%2)) // the node keeps its lease in some stalls, and loses it in others
 			servers[0].signal(syscall.SIGCONT)
 		}
 	}).wantAllAllowed(t, "new users with the default fallback")

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/proc"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	launchkit "github.com/jatah-io/jatah/test/kit/launch"
-	"github.com/jatah-io/jatah/test/kit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	launchkit "github.com/jatah-io/jatah/internal/testkit/launch"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 var fleetStarts = flag.Int("starts", 0, "start thirty peers together so many times; needs two idle cores")

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // The upstream reports only the prompt, so the cost is the same whether or not the gateway reads the answer.

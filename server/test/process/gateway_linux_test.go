@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // The gateways of examples/gateway run as processes, between three nodes and a fake chat API.

@@ -13,10 +13,9 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/lib/proc"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	launchkit "github.com/jatah-io/jatah/test/kit/launch"
-	"github.com/jatah-io/jatah/test/kit/proctest"
-	"github.com/jatah-io/jatah/test/kit/substr"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	launchkit "github.com/jatah-io/jatah/internal/testkit/launch"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 // buildIncompatible builds a program of this repository with a protocol version that no other build speaks.
@@ -124,7 +123,7 @@ func TestABuildWithUnreadableMetadataIsRecognized(t *testing.T) {
 	expectCommand(t, 1, says, "serve", "--http", "127.0.0.1:0", "--bind", binds[1], "--join", binds[0])
 	peer, address := startPeer(service, binds[2], binds[0])
 	expect.Equal(t, "tokens left at the peer", tokensLeft(t, address), 9)
-	if log := peer.Log(); !substr.InOrder(log, "skipping a node ... "+says) {
+	if log := peer.Log(); !expect.InOrder(log, "skipping a node ... "+says) {
 		t.Errorf("the peer does not say why it counts separately:\n%s", log)
 	}
 
@@ -140,7 +139,7 @@ func TestABuildWithUnreadableMetadataIsRecognized(t *testing.T) {
 			return strings.Contains(current.Log(), "at "+bind+")")
 		})
 	}
-	if log := current.Log(); !substr.InOrder(log, "rejected an incompatible node ... "+says) {
+	if log := current.Log(); !expect.InOrder(log, "rejected an incompatible node ... "+says) {
 		t.Errorf("the server does not name the versions:\n%s", log)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/test/kit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 var longOutage = flag.Bool("long-outage", false, "stop the stateful nodes for two minutes, with the default grace")

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // queryLog runs the jq commands of a guide on the file nodes.log in dir, and returns the objects that each prints.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // inventKeys takes a token of one new key after another until none fits, and returns how many did.

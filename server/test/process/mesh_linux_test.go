@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 // These tests put a real Envoy in front of each cluster port, set up as Istio's sidecar is for a port that is declared

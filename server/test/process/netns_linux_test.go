@@ -12,8 +12,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/netlab"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/netlab"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // claiming is held while a lab is claimed, because the search for abandoned labs tries their locks.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/proctest"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // slowLimits hardly refill during a test, so a key that starts empty is denied. Each allows five requests or more.

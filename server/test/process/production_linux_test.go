@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/proc"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	launchkit "github.com/jatah-io/jatah/test/kit/launch"
-	"github.com/jatah-io/jatah/test/kit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	launchkit "github.com/jatah-io/jatah/internal/testkit/launch"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 // visitorQuota is the daily count of the limit "visitors", so nothing refills during a test.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // These tests follow "Behind a load balancer" in docs/how-to/proxies.md. They play the balancer themselves.

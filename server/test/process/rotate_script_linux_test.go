@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/proctest"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // withoutKubernetes runs rotate-secret.sh with the file "stored" as the Secret, and "mounted" as the node's copy of it.

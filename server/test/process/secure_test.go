@@ -8,10 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/scale"
-	"github.com/jatah-io/jatah/test/kit/substr"
-	"github.com/jatah-io/jatah/test/kit/testca"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
 // A mismatched certificate is rejected, but keeps no old token valid. The next good files apply, and an open connection
@@ -61,7 +60,7 @@ func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 	file("n1-key.pem", old)
 	s.signal(syscall.SIGHUP)
 	text, _ := s.waitLog("configuration rejected")["error"].(string)
-	if !substr.InOrder(text, "cert_file ... n1.pem ... n1-key.pem") {
+	if !expect.InOrder(text, "cert_file ... n1.pem ... n1-key.pem") {
 		t.Errorf("the log says %q", text)
 	}
 	s.waitLog("credentials reloaded")

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/proc"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	"github.com/jatah-io/jatah/test/kit/netlab"
-	"github.com/jatah-io/jatah/test/kit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/netlab"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 // A replica of examples/service starts while it cannot form a cluster with the only other replica. It must answer while

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/proc"
-	"github.com/jatah-io/jatah/test/kit/expect"
-	launchkit "github.com/jatah-io/jatah/test/kit/launch"
-	"github.com/jatah-io/jatah/test/kit/proctest"
-	"github.com/jatah-io/jatah/test/kit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
+	launchkit "github.com/jatah-io/jatah/internal/testkit/launch"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // Two uploads go to examples/service. One ends after the signal and gets its response. The other never ends, and must

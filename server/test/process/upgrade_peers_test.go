@@ -14,7 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/frontend/bodies"
 	"github.com/jatah-io/jatah/internal/lib/proc"
-	"github.com/jatah-io/jatah/test/kit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 // startPeer runs a build of examples/production as node i.

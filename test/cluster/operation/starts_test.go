@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/testnode"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // This file has the events in which a replica starts although it cannot join a cluster. The replica must serve within

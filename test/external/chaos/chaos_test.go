@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/frontend/bodies"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 func TestASeedDrawsTheSameSchedule(t *testing.T) {

@@ -17,8 +17,8 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/frontend/bodies"
 	"github.com/jatah-io/jatah/internal/lib/proc"
-	"github.com/jatah-io/jatah/test/kit/netlab"
-	"github.com/jatah-io/jatah/test/kit/testclient"
+	"github.com/jatah-io/jatah/internal/testkit/netlab"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 // cluster is the processes and the network between them.
@@ -207,7 +207,7 @@ func (c *cluster) healthy(ctx context.Context) error {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
-		v, err := testclient.Get[bodies.Cluster](ctx, n.client, "/v1/cluster")
+		v, err := testhttp.Get[bodies.Cluster](ctx, n.client, "/v1/cluster")
 		cancel()
 		if err != nil {
 			return fmt.Errorf("%s: %w", n.name, err)

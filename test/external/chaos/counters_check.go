@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/envelope"
+	"github.com/jatah-io/jatah/internal/testkit/checker"
 )
 
 // afterEffects is how long after an event a call that has failed may still count.
@@ -50,10 +50,10 @@ func (r *run) counterRules() (rules counterRules) {
 		}
 		l := loss{span: span{e.from, e.to}, empty: e.losesBackups()}
 		lost := max(e.from, e.lost().from)
-		l.copied = lost - envelope.ReplicationLag
+		l.copied = lost - checker.ReplicationLag
 		for _, stall := range stalls { // a stalled owner copies nothing
 			if stall.meets(l.copied, lost) {
-				l.copied = min(l.copied, stall.from-envelope.ReplicationLag)
+				l.copied = min(l.copied, stall.from-checker.ReplicationLag)
 			}
 		}
 		rules.losses = append(rules.losses, l)

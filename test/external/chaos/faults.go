@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/test/kit/envelope"
-	"github.com/jatah-io/jatah/test/kit/launch"
-	"github.com/jatah-io/jatah/test/kit/netlab"
+	"github.com/jatah-io/jatah/internal/testkit/checker"
+	"github.com/jatah-io/jatah/internal/testkit/launch"
+	"github.com/jatah-io/jatah/internal/testkit/netlab"
 )
 
 // injector injects the faults. Its methods return an error if a guarantee is violated or the run cannot continue.
@@ -211,7 +211,7 @@ func (b *injector) cut(ctx context.Context, length time.Duration, drops []netlab
 	pause(ctx, length)
 	dropped, err := b.c.lab.Apply()
 	b.note("%d packets dropped", dropped)
-	if err == nil && dropped == 0 && length > 2*envelope.Lease {
+	if err == nil && dropped == 0 && length > 2*checker.Lease {
 		return errors.New("chaos: the fault dropped no packet, so it has tested nothing")
 	}
 	return err

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/test/kit/envelope"
+	"github.com/jatah-io/jatah/internal/testkit/checker"
 )
 
 // Kind is a type of fault.
@@ -44,7 +44,7 @@ const (
 
 // A stutter is so many pauses of this length. The node runs for the same time between two pauses. A pause
 // ends at about the moment at which the leader removes the node.
-const stutters, stutterTime = 3, envelope.Lease
+const stutters, stutterTime = 3, checker.Lease
 
 // throttleTime is for how long a throttled node is stopped in each period.
 const throttleTime = 85 * time.Millisecond

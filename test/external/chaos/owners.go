@@ -7,8 +7,8 @@ import (
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/frontend/bodies"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 	"github.com/jatah-io/jatah/ring"
-	"github.com/jatah-io/jatah/test/kit/testclient"
 )
 
 // allOwn is the largest number of peers among which none is a standby.
@@ -22,7 +22,7 @@ type roles struct {
 
 // roles returns the current roles, as the first node sees them.
 func (c *cluster) roles(ctx context.Context) (roles, error) {
-	v, err := testclient.Get[bodies.Cluster](ctx, c.nodes[0].client, "/v1/cluster")
+	v, err := testhttp.Get[bodies.Cluster](ctx, c.nodes[0].client, "/v1/cluster")
 	r := roles{leader: -1}
 	for i, n := range c.regular() {
 		if slices.ContainsFunc(v.Members, func(m bodies.Member) bool { return m.Name == n.member && m.Partitions > 0 }) {

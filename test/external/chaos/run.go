@@ -14,8 +14,8 @@ import (
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/frontend/bodies"
-	"github.com/jatah-io/jatah/test/kit/launch"
-	"github.com/jatah-io/jatah/test/kit/testclient"
+	"github.com/jatah-io/jatah/internal/testkit/launch"
+	"github.com/jatah-io/jatah/internal/testkit/testhttp"
 )
 
 // done records a step that is over.
@@ -275,7 +275,7 @@ func (r *run) step(ctx context.Context, s Step) error {
 		d.event.times = 2
 		d.event.nodes = []int{r.c.guest().index}
 	case Halves:
-		v, err := testclient.Get[bodies.Cluster](ctx, r.c.nodes[0].client, "/v1/cluster")
+		v, err := testhttp.Get[bodies.Cluster](ctx, r.c.nodes[0].client, "/v1/cluster")
 		if err != nil {
 			return fmt.Errorf("finding the voters before step %d: %w", s.Number, err)
 		}

@@ -9,8 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/lib/clock"
-	"github.com/jatah-io/jatah/test/kit/checker"
-	"github.com/jatah-io/jatah/test/kit/envelope"
+	"github.com/jatah-io/jatah/internal/testkit/checker"
 )
 
 // This file tells package checker what has happened to each key. From outside, nothing shows what a killed process had
@@ -89,7 +88,7 @@ func (r *run) historyOf(k *subject, events []event, stalls []span) *checker.Hist
 // each report that reaches an owner brings a new share. Until its lease has ended, the node may act as an owner.
 func (r *run) shareOf(k *subject, shares map[int]*checker.Decider, events []event, a answer) *checker.Decider {
 	i := slices.IndexFunc(events, func(e event) bool {
-		alone := e.isolated.from + envelope.Lease + envelope.FailoverWindow
+		alone := e.isolated.from + checker.Lease + checker.FailoverWindow
 		return slices.Contains(e.nodes, a.node) && alone <= a.from && a.to <= e.isolated.to
 	})
 	if i < 0 || a.Source != "fallback" {
@@ -158,7 +157,7 @@ func (r *run) denialsOf(u *user, events []event) *checker.History {
 	}
 	for _, f := range h.Faults { // the owner counts the grants of unresponsive nodes as used
 		h.Calls = append(h.Calls, &checker.Call{Span: f.Span, Kind: checker.Charge,
-			Tokens: int64(len(r.c.nodes)) * int64(u.least.PerSecond()), Settled: f.To + envelope.Lease})
+			Tokens: int64(len(r.c.nodes)) * int64(u.least.PerSecond()), Settled: f.To + checker.Lease})
 	}
 	return h
 }

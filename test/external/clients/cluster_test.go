@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/proc"
-	"github.com/jatah-io/jatah/test/kit/launch"
-	"github.com/jatah-io/jatah/test/kit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/launch"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 const nodes = 3

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/lib/proc"
-	"github.com/jatah-io/jatah/test/kit/launch"
-	"github.com/jatah-io/jatah/test/kit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/launch"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 var detours = flag.Bool("detours", false, "run TestDetours, which also needs nginx, HAProxy and Caddy")

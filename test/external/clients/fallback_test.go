@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/proc"
-	"github.com/jatah-io/jatah/test/kit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 // A server that waits for a quorum decides nothing, so it must not stop the fallback.

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 var java = flag.Bool("java", false, "run TestJava, which needs a JDK and Maven")

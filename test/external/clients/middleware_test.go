@@ -16,8 +16,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
-	"github.com/jatah-io/jatah/test/kit/testnode"
 )
 
 func sameResponses(s *scene) {

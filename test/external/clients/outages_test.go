@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/test/kit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
 )
 
 // A crash rarely falls between a charge and its response, so this scenario forces that.

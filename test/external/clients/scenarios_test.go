@@ -13,8 +13,8 @@ import (
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/lib/proc"
-	"github.com/jatah-io/jatah/test/kit/proctest"
-	"github.com/jatah-io/jatah/test/kit/testca"
+	"github.com/jatah-io/jatah/internal/testkit/proctest"
+	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
 var packages = flag.Bool("packages", false, "run TestScenarios, which needs the tools of .ci/run")

@@ -106,12 +106,14 @@ func incompatibleChanges(t *testing.T) (changes []change) {
 // frameworks has the examples that are a module of their own.
 const frameworks = "examples/frameworks"
 
-// examples returns the released Go files of the module in dir. It leaves out the tests that need test/kit, which has no
-// promise. Those of the frameworks all do.
+var kitImport = regexp.MustCompile(`/test/?kit/`)
+
+// examples returns the released Go files of the module in dir. It leaves out the tests that need the test kit, which
+// has no promise. Those of the frameworks all do.
 func examples(t *testing.T, dir string) (files []sample) {
 	for _, file := range released.files(t, dir, ".go") {
 		text := released.read(t, file)
-		needsKit := strings.HasSuffix(file, "_test.go") && (dir == frameworks || strings.Contains(text, "/test/kit/"))
+		needsKit := strings.HasSuffix(file, "_test.go") && (dir == frameworks || kitImport.MatchString(text))
 		if !needsKit && strings.HasPrefix(file, frameworks) == (dir == frameworks) {
 			files = append(files, sample{file, text})
 		}

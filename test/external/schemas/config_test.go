@@ -6,7 +6,7 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
-	"github.com/jatah-io/jatah/test/kit/recording"
+	"github.com/jatah-io/jatah/internal/testkit/recording"
 )
 
 func TestTheSchemasAcceptOnlyValidConfigurations(t *testing.T) {

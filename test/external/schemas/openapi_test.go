@@ -13,7 +13,7 @@ import (
 	"github.com/getkin/kin-openapi/openapi3filter"
 	"github.com/getkin/kin-openapi/routers"
 
-	"github.com/jatah-io/jatah/test/kit/recording"
+	"github.com/jatah-io/jatah/internal/testkit/recording"
 )
 
 func loadSpec(t *testing.T) *openapi3.T {

@@ -5,7 +5,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"github.com/jatah-io/jatah/test/kit/recording"
+	"github.com/jatah-io/jatah/internal/testkit/recording"
 )
 
 const repository = "../../../"

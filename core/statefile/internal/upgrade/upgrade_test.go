@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/lib/wire"
-	"github.com/jatah-io/jatah/test/kit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // No payload makes an upgrade panic. What the upgrades of real files contain is tested in server/test/stored.

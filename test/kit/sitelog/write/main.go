@@ -6,7 +6,7 @@ import (
 	"log"
 	"os"
 
-	"github.com/jatah-io/jatah/test/kit/sitelog"
+	"github.com/jatah-io/jatah/internal/testkit/sitelog"
 )
 
 func main() {
