@@ -18,7 +18,8 @@ import (
 // must not wait.
 type Auth func(token string) (name string, covers func(limit string) bool, err error)
 
-// SetAuth replaces Config.Auth. It applies to the next call, also on open connections.
+// SetAuth makes auth check the tokens from the next call on, also on open connections. With nil, as at first, a client
+// needs no token. It must then be on this machine, or show a certificate that TLS has verified.
 func (s *Server) SetAuth(auth Auth) { s.port.auth.Store(&auth) }
 
 // scopeKey finds the function covers of an Auth in the context of a call.

@@ -36,10 +36,7 @@ func (l listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	pooled, ok := nc.(*connections.Conn)
-	if !ok {
-		pooled = l.server.port.ownPool().Admit(nc, connections.Envoy)
-	}
+	pooled := nc.(*connections.Conn) // see Server.Serve
 	tcp, isTCP := nc.RemoteAddr().(*net.TCPAddr)
 	c := &conn{Conn: pooled, pooled: pooled, port: &l.server.port, hold: pooled.Hold(), calls: newCalls()}
 	c.trusted = !isTCP || tcp.IP.IsLoopback()

@@ -19,8 +19,6 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
-
-	"github.com/jatah-io/jatah/internal/lib/connections"
 )
 
 // The bounds of the port. Sizes are in bytes.
@@ -55,49 +53,25 @@ const (
 type port struct {
 	auth    atomic.Pointer[Auth]
 	leaving atomic.Bool
-	warned  atomic.Int64             // when the last warning was logged, in Unix seconds
-	ownPool func() *connections.Pool // for connections whose listener has no pool
+	warned  atomic.Int64        // when the last warning was logged, in Unix seconds
+	grpc    func() *grpc.Server // made at its first use, because it starts goroutines
 
-	mu      sync.Mutex
-	grpc    *grpc.Server // made by the first Serve
-	conns   map[*conn]struct{}
-	stopped bool
+	mu    sync.Mutex
+	conns map[*conn]struct{}
 }
 
 // Serve serves the rate limit service and gRPC health on ln, and closes ln at the end. It returns nil after Shutdown.
-// A listener of a connections.Pool keeps the bounds of that pool. Any other listener gets the default bounds.
+// ln must come from a connections.Pool, whose bounds then apply.
 func (s *Server) Serve(ln net.Listener) error {
-	server := s.grpcServer()
-	if server == nil {
-		_ = ln.Close()
-		return nil
-	}
-	err := server.Serve(listener{ln, s})
+	err := s.port.grpc().Serve(listener{ln, s})
 	if err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 		return fmt.Errorf("envoy: serving on %s: %w", ln.Addr(), err)
 	}
 	return nil
 }
 
-// grpcServer returns nil after Shutdown.
-func (s *Server) grpcServer() *grpc.Server {
-	p := &s.port
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.stopped {
-		return nil
-	}
-	if p.grpc == nil {
-		p.conns = map[*conn]struct{}{}
-		p.grpc = grpc.NewServer(s.options()...)
-		s.Register(p.grpc)
-		healthv1.RegisterHealthServer(p.grpc, health{server: s})
-	}
-	return p.grpc
-}
-
-func (s *Server) options() []grpc.ServerOption {
-	return []grpc.ServerOption{
+func (s *Server) newGRPC() *grpc.Server {
+	server := grpc.NewServer(
 		grpc.Creds(handshaker{server: s}),
 		grpc.InTapHandle(s.admit),
 		grpc.ForceServerCodecV2(codec{encoding.GetCodecV2("proto")}),
@@ -115,12 +89,15 @@ func (s *Server) options() []grpc.ServerOption {
 		}),
 
 		// With fixed windows, gRPC sends no pings to measure the bandwidth.
-		grpc.StaticStreamWindowSize(64 << 10),
-		grpc.StaticConnWindowSize(1 << 20),
+		grpc.StaticStreamWindowSize(64<<10),
+		grpc.StaticConnWindowSize(1<<20),
 		grpc.ReadBufferSize(bufferSize),
 		grpc.WriteBufferSize(bufferSize),
 		grpc.NumStreamWorkers(streamWorkers),
-	}
+	)
+	rlsv3.RegisterRateLimitServiceServer(server, s)
+	healthv1.RegisterHealthServer(server, health{server: s})
+	return server
 }
 
 // recoverPanic fails only the call that panicked, as net/http does. gRPC would let the panic crash the process.
@@ -156,17 +133,10 @@ func (s *Server) Leave() { s.port.leaving.Store(true) }
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.Leave()
 	p := &s.port
-	p.mu.Lock()
-	p.stopped = true
-	server := p.grpc
-	p.mu.Unlock()
-	if server == nil {
-		return nil
-	}
 	hurry := time.AfterFunc(shutdownHandshakeTimeout, func() { p.eachConn((*conn).closeIfHandshaking) })
 	defer hurry.Stop()
 	cancelAbort := context.AfterFunc(ctx, func() { p.eachConn((*conn).abort) })
-	server.GracefulStop()
+	p.grpc().GracefulStop()
 	if inTime := cancelAbort(); !inTime {
 		return ctx.Err()
 	}
