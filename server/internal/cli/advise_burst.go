@@ -35,7 +35,12 @@ func printBursts(w io.Writer, rules []*bucket.Meter, arrivals bucket.Rate, asJSO
 	}
 	tab := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	for _, b := range bursts {
-		b.print(tab)
+		fmt.Fprintln(tab, b.rule)
+		if isAverage(b.rule) {
+			b.printAverage(tab)
+		} else {
+			b.printBucket(tab)
+		}
 	}
 	return tab.Flush()
 }
@@ -65,15 +70,6 @@ func newAverageBurst(rule *bucket.Meter, arrivals bucket.Rate) burst {
 	b := burst{rule: rule, arrivals: arrivals, recovery: rule.Spec().BurstTime}
 	b.lasts, b.serves = bucket.AverageBurst(rule.Spec(), arrivals)
 	return b
-}
-
-func (b burst) print(w io.Writer) {
-	fmt.Fprintln(w, b.rule)
-	if isAverage(b.rule) {
-		b.printAverage(w)
-	} else {
-		b.printBucket(w)
-	}
 }
 
 func (b burst) printAverage(w io.Writer) {

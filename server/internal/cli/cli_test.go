@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/server/internal/config"
+	"github.com/spf13/cobra"
 )
 
 // execute runs a command in this process, and returns its output.
@@ -113,7 +114,9 @@ func TestALargeDefinitionIsRejected(t *testing.T) {
 func TestARotationCopesWithCarriageReturns(t *testing.T) {
 	f := secretFlags{file: tempFile(t, "# ours\r\nMDEyMzQ1Njc4OWFiY2RlZg==\r\n")}
 	for range rotationSteps {
-		if err := f.rotate(t.Context(), io.Discard); err != nil {
+		cmd := new(cobra.Command)
+		cmd.SetOut(io.Discard)
+		if err := f.rotate(cmd, nil); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -153,19 +153,6 @@ func (a *api) call(ctx context.Context, method, path string, body any, want ...i
 	return r, nil
 }
 
-// withHeader returns a copy that sends a header with each request.
-func (a *api) withHeader(name, value string) api {
-	other := *a
-	other.header = http.Header{name: {value}}
-	other.client = nil
-	return other
-}
-
-// decode parses a response body.
-func (a *api) decode(answer []byte, into any) error {
-	return a.unexpected(json.Unmarshal(answer, into))
-}
-
 // unexpected names the node in an error from parsing its response. err may be nil.
 func (a *api) unexpected(err error) error {
 	if err != nil {
@@ -179,7 +166,7 @@ func ask[T any](
 	ctx context.Context, node *api, method, path string, body any, want ...int,
 ) (v T, r client.Response, err error) {
 	if r, err = node.call(ctx, method, path, body, want...); err == nil {
-		err = node.decode(r.Body, &v)
+		err = node.unexpected(json.Unmarshal(r.Body, &v))
 	}
 	return v, r, err
 }

@@ -41,9 +41,7 @@ func doctorCommand(envoy daemon.NewEnvoy) *cobra.Command {
 		Use:   "doctor",
 		Short: "find problems in a cluster, a configuration or this machine",
 		Long:  doctorHelp,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return f.run(cmd.Context(), cmd.OutOrStdout())
-		},
+		RunE:  f.run,
 	}
 	f.node.register(cmd)
 	cmd.Flags().StringVar(&f.config, "config", "",
@@ -52,17 +50,17 @@ func doctorCommand(envoy daemon.NewEnvoy) *cobra.Command {
 	return cmd
 }
 
-func (f *doctorFlags) run(ctx context.Context, w io.Writer) error {
-	d, err := f.examine(ctx)
+func (f *doctorFlags) run(cmd *cobra.Command, _ []string) error {
+	d, err := f.examine(cmd.Context())
 	if err != nil {
 		return exitError{code: exitUnchecked, err: err}
 	}
 	if f.asJSON {
-		if err := printJSON(w, d); err != nil {
+		if err := printJSON(cmd.OutOrStdout(), d); err != nil {
 			return exitError{code: exitUnchecked, err: err}
 		}
 	} else {
-		d.print(w)
+		d.print(cmd.OutOrStdout())
 	}
 	if problems, _ := d.byLevel(); len(problems) > 0 {
 		return exitError{code: exitFailed}

@@ -30,11 +30,8 @@ type rowSender struct {
 // send imports at least the first of rows, and returns the results of those that it has imported. An error is that of
 // the first row.
 func (s *rowSender) send(ctx context.Context, rows []usageRow) ([]bodies.KeyImported, error) {
-	if s.noBatch.Load() {
-		return s.sendOne(ctx, &rows[0])
-	}
 	batch := batchOf(rows)
-	if len(batch) < 2 {
+	if len(batch) < 2 || s.noBatch.Load() {
 		return s.sendOne(ctx, &rows[0])
 	}
 	body := map[string]any{"limit": s.limit, "rows": batch}

@@ -19,6 +19,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/frontend/bodies"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -90,9 +91,9 @@ func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format
 	fmt.Fprint(w, format.head)
 	var missing []string
 	var page bodies.KeyPage
-	cursor, separator := "", ""
+	separator := ""
 	for {
-		if err := f.fetchPage(ctx, limit, cursor, &page); err != nil {
+		if err := f.fetchNext(ctx, limit, &page); err != nil {
 			return err
 		}
 		for i := range page.Keys {
@@ -110,8 +111,7 @@ func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format
 			return fmt.Errorf("the list has only the %d fullest keys; raise --above, or omit it to list all", len(page.Keys))
 		}
 		missing = append(missing, page.Missing...)
-		cursor = page.Next
-		if cursor == "" {
+		if page.Next == "" {
 			break
 		}
 	}
@@ -123,9 +123,9 @@ func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format
 	return nil
 }
 
-// fetchPage replaces page by the one at a cursor, and reuses its memory. It retries while an owner is unresponsive.
-func (f *keysFlags) fetchPage(ctx context.Context, limit, cursor string, page *bodies.KeyPage) error {
-	query := url.Values{"limit": {limit}, "contains": {f.contains}, "cursor": {cursor},
+// fetchNext replaces page by the one after it, and reuses its memory. It retries while an owner is unresponsive.
+func (f *keysFlags) fetchNext(ctx context.Context, limit string, page *bodies.KeyPage) error {
+	query := url.Values{"limit": {limit}, "contains": {f.contains}, "cursor": {page.Next},
 		"count": {strconv.Itoa(inspect.MaxKeys)}}
 	if f.above != "" {
 		query.Set("above", strings.TrimSuffix(f.above, "%"))
@@ -138,12 +138,8 @@ func (f *keysFlags) fetchPage(ctx context.Context, limit, cursor string, page *b
 			page.RestoreKeys()
 			return f.node.unexpected(err)
 		}
-		if r.Status != http.StatusServiceUnavailable || try == pageTries {
-			return err
-		}
-		select {
-		case <-time.After(pageRetryDelay):
-		case <-ctx.Done():
+		mayRetry := r.Status == http.StatusServiceUnavailable && try < pageTries
+		if !mayRetry || !chans.Sleep(ctx.Done(), pageRetryDelay) {
 			return err
 		}
 	}

@@ -64,9 +64,9 @@ func (f *limitsFlags) removeLimit(ctx context.Context, w io.Writer) error {
 		return err
 	}
 	// The removal has succeeded, so a failed lookup is no error. Usually the limit is simply gone.
-	if next, _ := fetch[client.Limit](ctx, &f.node, limitPath(f.remove)); isFromCode(&next) {
+	if next, _ := fetch[client.Limit](ctx, &f.node, limitPath(f.remove)); isFromCode(next.Origin) {
 		printChange(w, "removed the published definition of", f.remove)
-		fmt.Fprintf(w, "%s is now %s, from %s\n", f.remove, limitRate(&next), definedBy(&next))
+		fmt.Fprintf(w, "%s is now %s, from %s\n", f.remove, limitRate(&next), definedBy(next.Origin))
 	} else {
 		printChange(w, "removed", f.remove)
 	}
@@ -83,7 +83,7 @@ func printLimits(w io.Writer, list bodies.Limits) {
 			burst = fmt.Sprint(*l.Burst)
 		}
 		fmt.Fprintf(tab, "%s\t%s\t%s\t%s\t%s\t%s\n",
-			l.Name, limitRate(&l), burst, l.Algorithm, cmp.Or(l.Parent, "-"), definedBy(&l))
+			l.Name, limitRate(&l), burst, l.Algorithm, cmp.Or(l.Parent, "-"), definedBy(l.Origin))
 	}
 	tab.Flush()
 	for _, prefix := range folded {
@@ -98,8 +98,8 @@ func limitRate(l *client.Limit) string {
 	return cmp.Or(strings.Join(l.Rates, " + "), l.Rate)
 }
 
-func definedBy(l *client.Limit) string {
-	switch l.Origin {
+func definedBy(origin string) string {
+	switch origin {
 	case "api":
 		return "the API, on all nodes"
 	case "default":
@@ -111,4 +111,4 @@ func definedBy(l *client.Limit) string {
 }
 
 // isFromCode reports whether a definition applies only while none is published.
-func isFromCode(l *client.Limit) bool { return l.Origin == "default" || l.Origin == "adopted" }
+func isFromCode(origin string) bool { return origin == "default" || origin == "adopted" }

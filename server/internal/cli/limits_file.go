@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 
-	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/server/internal/plaintext"
 	"github.com/jatah-io/jatah/server/internal/yamltree"
 )
@@ -125,12 +124,4 @@ func definitionsIn(list json.RawMessage) ([]definition, error) {
 		all[i] = definition{body: body, name: head.Name, parent: head.Parent, origin: head.Origin}
 	}
 	return all, nil
-}
-
-// definedElsewhere names the file or the code that a listed limit comes from. It is "" for any other limit.
-func (d *definition) definedElsewhere() string {
-	if l := (client.Limit{Origin: d.origin}); d.origin == "local" || isFromCode(&l) {
-		return definedBy(&l)
-	}
-	return ""
 }

@@ -34,13 +34,13 @@ func (f *limitsFlags) putLimit(ctx context.Context, w io.Writer, name string, bo
 		return err
 	}
 	// The condition makes sure that the printed changes are the true ones.
-	node := f.node
+	f.node.client = nil // so that the next call makes one with the header
 	if isNew {
-		node = node.withHeader("If-None-Match", "*")
+		f.node.header = http.Header{"If-None-Match": {"*"}}
 	} else if tag := old.Header.Get("ETag"); tag != "" { // a proxy that compresses may drop it
-		node = node.withHeader("If-Match", tag)
+		f.node.header = http.Header{"If-Match": {tag}}
 	}
-	r, err := node.call(ctx, http.MethodPut, limitPath(name), body, http.StatusOK, http.StatusCreated)
+	r, err := f.node.call(ctx, http.MethodPut, limitPath(name), body, http.StatusOK, http.StatusCreated)
 	switch {
 	case r.Status == http.StatusPreconditionFailed:
 		return fmt.Errorf("%s was changed concurrently, so this change was not applied; review it with `jatah limits "+
@@ -77,7 +77,7 @@ func printDifferences(w io.Writer, name string, oldJSON, newJSON []byte) error {
 		}
 	}
 	var old client.Limit
-	if json.Unmarshal(oldJSON, &old) == nil && isFromCode(&old) {
+	if json.Unmarshal(oldJSON, &old) == nil && isFromCode(old.Origin) {
 		fmt.Fprintf(w, "Deployments no longer change this limit. To undo: jatah limits --remove %s\n", name)
 	}
 	return nil

@@ -23,8 +23,8 @@ func (f *limitsFlags) putList(ctx context.Context, w, log io.Writer, all []defin
 	}
 	answers, rejected := []json.RawMessage{}, 0
 	for _, d := range parentsFirst(all) {
-		if source := d.definedElsewhere(); source != "" {
-			fmt.Fprintf(log, "skipped %s, which comes from %s\n", printable(d.name), source)
+		if d.origin == "local" || isFromCode(d.origin) {
+			fmt.Fprintf(log, "skipped %s, which comes from %s\n", printable(d.name), definedBy(d.origin))
 			continue
 		}
 		d.keepMeaning(log)
@@ -66,7 +66,7 @@ func (a *api) definitions(ctx context.Context) (map[string]json.RawMessage, erro
 	}
 	all, err := definitionsIn(answer.Limits)
 	if err != nil {
-		return nil, fmt.Errorf("unexpected response from %s: %w", a.base, err)
+		return nil, a.unexpected(err)
 	}
 	byName := make(map[string]json.RawMessage, len(all))
 	for _, d := range all {

@@ -75,8 +75,8 @@ func (im *overrideImport) callBatch(ctx context.Context, batch []json.RawMessage
 		outcomes[i] = outcome{result: done.Result, normalized: done.Normalized}
 		if done.Result == bodies.Rejected {
 			p := client.Problem{Addr: r.Addr}
-			if err := im.node.decode(done.Error, &p); err != nil {
-				return nil, r.Status, err
+			if err := json.Unmarshal(done.Error, &p); err != nil {
+				return nil, r.Status, im.node.unexpected(err)
 			}
 			outcomes[i].reason = p.Message()
 		}

@@ -29,8 +29,8 @@ func resetCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "Under %s, %s is full again. This cannot be undone.\n",
-				t.limit, oneKeyText(reset.Key))
+			fmt.Fprintf(cmd.OutOrStdout(), "Under %s, the key %s is full again. This cannot be undone.\n",
+				t.limit, reset.Key)
 			printCaveats(cmd.ErrOrStderr(), &reset.Caveats)
 			return nil
 		},

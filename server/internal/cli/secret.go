@@ -1,10 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"fmt"
-	"io"
 	"strings"
 	"text/tabwriter"
 
@@ -38,14 +38,8 @@ func secretCommand() *cobra.Command {
 	}
 	f.node.register(cmd)
 	cmd.PersistentFlags().StringVar(&f.file, "file", "", "`name` of a file of secrets, as for secret_file")
-	add := func(name, summary string, run func(context.Context, io.Writer) error) {
-		cmd.AddCommand(&cobra.Command{
-			Use:   name,
-			Short: summary,
-			RunE: func(cmd *cobra.Command, _ []string) error {
-				return run(cmd.Context(), cmd.OutOrStdout())
-			},
-		})
+	add := func(name, summary string, run func(*cobra.Command, []string) error) {
+		cmd.AddCommand(&cobra.Command{Use: name, Short: summary, RunE: run})
 	}
 	add("new", "print a new secret", printNewSecret)
 	add("list", "print the fingerprints of the secrets of --file, or of all nodes at --addr", f.list)
@@ -53,8 +47,8 @@ func secretCommand() *cobra.Command {
 	return cmd
 }
 
-func printNewSecret(_ context.Context, w io.Writer) error {
-	_, err := fmt.Fprintln(w, base64.StdEncoding.EncodeToString(newSecret()))
+func printNewSecret(cmd *cobra.Command, _ []string) error {
+	_, err := fmt.Fprintln(cmd.OutOrStdout(), base64.StdEncoding.EncodeToString(newSecret()))
 	return err
 }
 
@@ -89,7 +83,7 @@ func allAlive(v bodies.Cluster) (alive []bodies.Member, err error) {
 	return alive, nil
 }
 
-func (f *secretFlags) list(ctx context.Context, w io.Writer) error {
+func (f *secretFlags) list(cmd *cobra.Command, _ []string) error {
 	if f.file == "" && !f.node.given {
 		return usagef("needs --file, --addr (or JATAH_ADDR), or both")
 	}
@@ -103,25 +97,22 @@ func (f *secretFlags) list(ctx context.Context, w io.Writer) error {
 			if i == 0 {
 				word = "used"
 			}
-			fmt.Fprintf(w, "%s: %s %s\n", f.file, fp, word)
+			fmt.Fprintf(cmd.OutOrStdout(), "%s: %s %s\n", f.file, fp, word)
 		}
 	}
 	if !f.node.given {
 		return nil
 	}
-	members, err := f.members(ctx)
+	members, err := f.members(cmd.Context())
 	if err != nil {
 		return err
 	}
-	tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	tab := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tab, "NODE\tUSES\tACCEPTS ALSO")
 	for _, m := range members {
 		uses, also := "-", "-"
 		if len(m.Secrets) > 0 {
-			uses = m.Secrets[0]
-		}
-		if len(m.Secrets) > 1 {
-			also = strings.Join(m.Secrets[1:], " ")
+			uses, also = m.Secrets[0], cmp.Or(strings.Join(m.Secrets[1:], " "), "-")
 		}
 		fmt.Fprintf(tab, "%s\t%s\t%s\n", m.Name, uses, also)
 	}
@@ -129,7 +120,7 @@ func (f *secretFlags) list(ctx context.Context, w io.Writer) error {
 }
 
 // rotate makes the next step of a rotation. If it knows a node, it first checks that all members have the last step.
-func (f *secretFlags) rotate(ctx context.Context, w io.Writer) error {
+func (f *secretFlags) rotate(cmd *cobra.Command, _ []string) error {
 	if f.file == "" {
 		return usagef("needs --file with the path of secret_file")
 	}
@@ -142,7 +133,7 @@ func (f *secretFlags) rotate(ctx context.Context, w io.Writer) error {
 			"(`jatah secret list --addr` shows which are in use)", f.file, len(s.secrets))
 	}
 	if f.node.given {
-		members, err := f.members(ctx)
+		members, err := f.members(cmd.Context())
 		if err != nil {
 			return err
 		}
@@ -161,8 +152,8 @@ func (f *secretFlags) rotate(ctx context.Context, w io.Writer) error {
 	if step.number == rotationSteps {
 		next = "the change is complete"
 	}
-	fmt.Fprintf(w, "step %d of %d: %s.\n", step.number, rotationSteps, step.result)
-	fmt.Fprintf(w,
+	fmt.Fprintf(cmd.OutOrStdout(), "step %d of %d: %s.\n", step.number, rotationSteps, step.result)
+	fmt.Fprintf(cmd.OutOrStdout(),
 		"Now copy %s to every other node. Wait until `jatah secret list --addr ADDRESS` shows it everywhere. Then %s.\n",
 		f.file, next)
 	return nil
