@@ -133,8 +133,8 @@ func tryEach(ctx context.Context, addresses []string, try func(context.Context, 
 	return slices.Concat(found...)
 }
 
-// dial connects to an address. Its timeout starts after the lookup, when the first socket is opened.
-func dial(ctx context.Context, address string) (net.Conn, error) {
+// dial connects to an address, and hangs up. Its timeout starts after the lookup, when the first socket is opened.
+func dial(ctx context.Context, address string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	d := net.Dialer{Control: func(string, string, syscall.RawConn) error {
@@ -143,9 +143,12 @@ func dial(ctx context.Context, address string) (net.Conn, error) {
 	}}
 	conn, err := d.DialContext(ctx, "tcp", address)
 	if errors.Is(err, context.Canceled) {
-		return nil, os.ErrDeadlineExceeded
+		return os.ErrDeadlineExceeded
 	}
-	return conn, err
+	if err == nil {
+		_ = conn.Close() // nothing was written
+	}
+	return err
 }
 
 // serverFinding dials an address in cluster.servers. Unlike a seed, a server should run already.
@@ -153,12 +156,10 @@ func serverFinding(ctx context.Context, server string) []finding {
 	if _, _, err := net.SplitHostPort(server); err != nil || strings.Contains(server, "://") {
 		return nil // another form than host:port
 	}
-	conn, err := dial(ctx, server)
-	if err != nil {
+	if err := dial(ctx, server); err != nil {
 		return []finding{problemf("connections", "Start the servers, correct the address, or open TCP to it.",
 			"%s in servers does not answer: %v.", server, err)}
 	}
-	_ = conn.Close() // nothing was written
 	return nil
 }
 
@@ -174,13 +175,9 @@ func seedFinding(ctx context.Context, seed string) []finding {
 	if _, _, err := net.SplitHostPort(seed); err != nil {
 		return nil // another form than host:port
 	}
-	conn, err := dial(ctx, seed)
-	switch {
-	case err == nil:
-		_ = conn.Close() // nothing was written
+	err := dial(ctx, seed)
+	if err == nil || errno.Refused(err) { // a seed that refuses does not run yet, or is this node itself
 		return nil
-	case errno.Refused(err):
-		return nil // it does not run yet, or is this node itself
 	}
 	return []finding{problemf("join",
 		"Open TCP to it in firewalls and network policies, or remove it from join if it is gone for good.",

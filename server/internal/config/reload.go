@@ -182,14 +182,13 @@ func (r *Reloader) reload(why string, s *Sources) {
 		return
 	}
 	r.needRestart.Store(&needRestart)
-	diff := diffLimits(before.Limits, r.current.Limits)
-	attrs := append([]any{"why", why}, diff.logAttrs()...)
+	changes, inWords := diffLimits(before.Limits, r.current.Limits).describe()
+	attrs := append([]any{"why", why}, changes...)
 	if len(before.Limits)+len(r.current.Limits) > 0 {
 		attrs = append(attrs, "limits", len(r.current.Limits))
 	}
 	r.log.Info("configuration reloaded", attrs...)
-	r.node.Inspect().Note(inspect.Event{Kind: "reload",
-		Text: "the configuration was reloaded (" + why + "); " + diff.String()})
+	r.node.Inspect().Note(inspect.Event{Kind: "reload", Text: "the configuration was reloaded (" + why + "); " + inWords})
 	if len(needRestart) > 0 {
 		r.log.Warn("restart the node to apply some changed settings", "settings", needRestart)
 	}

@@ -35,30 +35,20 @@ func diffLimits(before, after []spec.Spec) limitDiff {
 	return d
 }
 
-// each calls f for each kind of change that has happened, with at most maxLogged names.
-func (d limitDiff) each(f func(kind string, names []string)) {
-	visit := func(kind string, names []string) {
+// describe returns the changes as attributes for the log, and in words. Each kind has at most maxLogged names.
+func (d limitDiff) describe() (attrs []any, text string) {
+	var parts []string
+	add := func(kind string, names []string) {
 		if more := len(names) - maxLogged; more > 0 {
 			names = append(slices.Clone(names[:maxLogged]), fmt.Sprintf("and %d more", more))
 		}
 		if len(names) > 0 {
-			f(kind, names)
+			attrs = append(attrs, kind, names)
+			parts = append(parts, kind+": "+strings.Join(names, ", "))
 		}
 	}
-	visit("added", d.added)
-	visit("removed", d.removed)
-	visit("changed", d.changed)
-}
-
-// logAttrs describes the changes for the log.
-func (d limitDiff) logAttrs() (attrs []any) {
-	d.each(func(kind string, names []string) { attrs = append(attrs, kind, names) })
-	return attrs
-}
-
-// String describes the changes in words.
-func (d limitDiff) String() string {
-	var parts []string
-	d.each(func(kind string, names []string) { parts = append(parts, kind+": "+strings.Join(names, ", ")) })
-	return cmp.Or(strings.Join(parts, "; "), "no limit changed")
+	add("added", d.added)
+	add("removed", d.removed)
+	add("changed", d.changed)
+	return attrs, cmp.Or(strings.Join(parts, "; "), "no limit changed")
 }

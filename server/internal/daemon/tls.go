@@ -27,15 +27,9 @@ const (
 // certificates holds the current TLS settings of the API. It is safe for concurrent use.
 type certificates struct {
 	log *slog.Logger
-	now atomic.Pointer[served]
+	now atomic.Pointer[config.TLS]
 
 	expiry *prometheus.GaugeVec
-}
-
-// served is one version of the settings. It never changes.
-type served struct {
-	of     *config.TLS
-	config *tls.Config
 }
 
 func newCertificates(t *config.TLS, log *slog.Logger) *certificates {
@@ -48,14 +42,7 @@ func newCertificates(t *config.TLS, log *slog.Logger) *certificates {
 }
 
 func (c *certificates) set(t *config.TLS) {
-	c.now.Store(&served{of: t, config: &tls.Config{
-		Certificates: []tls.Certificate{t.Certificate},
-		MinVersion:   tls.VersionTLS12,
-		ClientAuth:   t.ClientAuth, ClientCAs: t.ClientCAs,
-		NextProtos: []string{"h2", "http/1.1"},
-		// A resumed session shows no certificate, so it would outlive the removal of its authority.
-		SessionTicketsDisabled: t.ClientCAs != nil,
-	}})
+	c.now.Store(t)
 	c.expiry.DeleteLabelValues("client_ca") // the new settings may have none
 	for what, until := range c.expiries() {
 		c.expiry.WithLabelValues(what).Set(float64(until.Unix()))
@@ -68,15 +55,23 @@ func (c *certificates) config() *tls.Config {
 	if c == nil {
 		return nil
 	}
-	return &tls.Config{
-		MinVersion:         tls.VersionTLS12,
-		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return c.now.Load().config, nil },
+	current := func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		t := c.now.Load()
+		return &tls.Config{
+			Certificates: []tls.Certificate{t.Certificate},
+			MinVersion:   tls.VersionTLS12,
+			ClientAuth:   t.ClientAuth, ClientCAs: t.ClientCAs,
+			NextProtos: []string{"h2", "http/1.1"},
+			// A resumed session shows no certificate, so it would outlive the removal of its authority.
+			SessionTicketsDisabled: t.ClientCAs != nil,
+		}, nil
 	}
+	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: current}
 }
 
 // reload switches to the settings in next if they differ. Established connections are not affected.
 func (c *certificates) reload(next *config.TLS) {
-	if next == nil || next.Same(c.now.Load().of) {
+	if next == nil || next.Same(c.now.Load()) {
 		return
 	}
 	c.set(next)
@@ -86,7 +81,7 @@ func (c *certificates) reload(next *config.TLS) {
 
 // expiries returns the expiry times of the server's certificate and of the client authorities.
 func (c *certificates) expiries() map[string]time.Time {
-	t := c.now.Load().of
+	t := c.now.Load()
 	all := map[string]time.Time{"server": t.Certificate.Leaf.NotAfter}
 	if !t.ClientCAsUntil.IsZero() {
 		all["client_ca"] = t.ClientCAsUntil

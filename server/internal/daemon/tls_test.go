@@ -188,7 +188,7 @@ func TestCertificatesThatExpireAreToldEachDay(t *testing.T) {
 func TestTheDoctorKnowsOfExpiringCertificates(t *testing.T) {
 	end := time.Now()
 	var c certificates
-	c.now.Store(&served{of: &config.TLS{Certificate: tls.Certificate{Leaf: &x509.Certificate{NotAfter: end}}}})
+	c.now.Store(&config.TLS{Certificate: tls.Certificate{Leaf: &x509.Certificate{NotAfter: end}}})
 	for left, want := range map[time.Duration][]bool{2 * soon: nil, soon / 2: {true}, 0: {false}} {
 		var notes []bool
 		for _, f := range c.findings("n", end.Add(-left)) {

@@ -39,9 +39,7 @@ func findLicenses(system string, files map[string]string) {
 	cmd.Stderr = os.Stderr
 	cmd.Env = append(os.Environ(), "GOOS="+system, "GOARCH=amd64", "CGO_ENABLED=0", "GOWORK=off")
 	out, err := cmd.Output()
-	if err != nil {
-		log.Fatal(err)
-	}
+	must(err)
 	for line := range strings.Lines(string(out)) {
 		f := strings.Split(strings.TrimSpace(line), "\t")
 		module, version, top, pkg := f[0], f[1], f[2], f[3]
