@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"net/http"
+	"strconv"
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/lib/chans"
@@ -21,7 +22,7 @@ func isRejection(err error) bool {
 // limitMembers returns the members of a 429 that describe the request's cost and limit.
 func (v *verdict) limitMembers() (members string) {
 	if v.Cost > 0 {
-		members = `,"cost":` + string(encode(v.Cost))
+		members = `,"cost":` + strconv.FormatInt(v.Cost, 10)
 	}
 	if v.Source != "" && v.hidesLimit() {
 		return members

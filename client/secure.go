@@ -111,9 +111,6 @@ func (c *credential) reload(now time.Time) {
 
 // transport returns the client's own pool, with the authorities and certificates of cfg if there are any.
 func transport(cfg *Config, dialTimeout time.Duration) (http.RoundTripper, error) {
-	if cfg.CAFile == "" && cfg.CertFile == "" && cfg.KeyFile == "" {
-		return newPool(nil, dialTimeout), nil
-	}
 	t := &tls.Config{MinVersion: tls.VersionTLS12}
 	if cfg.CAFile != "" {
 		data, err := readCredentialFile(cfg.CAFile)

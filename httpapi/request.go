@@ -72,7 +72,8 @@ func checkType(head http.Header) *problem {
 		return nil
 	}
 	media, _, err := mime.ParseMediaType(types[0])
-	if err == nil && isJSON(media) {
+	hasSuffix := strings.HasPrefix(media, "application/") && strings.HasSuffix(media, "+json")
+	if err == nil && (media == "application/json" || hasSuffix) {
 		return nil
 	}
 	return &problem{
@@ -80,11 +81,6 @@ func checkType(head http.Header) *problem {
 		detail: "The Content-Type is " + quote(types[0]) +
 			"; send application/json, or none (with curl: --json instead of -d).",
 	}
-}
-
-func isJSON(media string) bool {
-	hasSuffix := strings.HasPrefix(media, "application/") && strings.HasSuffix(media, "+json")
-	return media == "application/json" || hasSuffix
 }
 
 // parseStatus reads the values of a parameter as one HTTP status. It returns 0 if they are anything else.
@@ -103,14 +99,10 @@ func denyStatus(r *http.Request) (int, *problem) {
 		return http.StatusTooManyRequests, nil
 	}
 	q := readQuery(r, name)
-	if q.bad != nil {
-		return 0, q.bad
+	if q.bad != nil || !q.Has(name) {
+		return http.StatusTooManyRequests, q.bad
 	}
-	given, ok := q.Values[name]
-	if !ok {
-		return http.StatusTooManyRequests, nil
-	}
-	code := parseStatus(given)
+	code := parseStatus(q.Values[name])
 	if class := code / 100; class != 2 && class != 4 {
 		return 0, badQuery(name,
 			"deny_status must be one status from 200 to 299 or from 400 to 499, for example 200 or 403.")

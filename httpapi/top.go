@@ -31,17 +31,13 @@ func (h *Handler) top(r *http.Request) (any, *problem) {
 	if err != nil {
 		return nil, h.problemOf(err, limit)
 	}
-	return topOf(&t), nil
-}
-
-func topOf(t *inspect.Top) bodies.Top {
 	b := bodies.Top{Limits: make([]bodies.TopLimit, len(t.Limits)), Answered: append([]string{}, t.Answered...),
 		Missing: append([]string{}, t.Missing...)}
 	for i, l := range t.Limits {
 		b.Limits[i] = bodies.TopLimit{Limit: l.Limit, SpanMS: web.CeilMillis(l.Span), Sample: l.Sample,
 			DryRun: l.DryRun, Used: topKeysOf(l.Used), Denied: topKeysOf(l.Denied)}
 	}
-	return b
+	return b, nil
 }
 
 func topKeysOf(ks []inspect.TopKey) []bodies.TopKey {

@@ -37,14 +37,11 @@ func (rs *RuleSet) widthsOf(u *RuleLimit) cidr.Widths {
 			w = w.Finest(part.subnet)
 		}
 	}
-	hasKind := func(is func(termKind) bool) bool {
-		return slices.ContainsFunc(u.parts, func(part Key) bool { return is(part.needs().kind) })
-	}
 	switch {
 	case w != cidr.Widths{}:
-	case hasKind(func(k termKind) bool { return k == unknown }): // a KeyFunc may return any address
-		w = cidr.Widths{IPv4: 32, IPv6: 128}
-	case hasKind(func(k termKind) bool { return k != always }): // see noKey
+	case slices.ContainsFunc(u.parts, func(part Key) bool { return part.needs().kind == unknown }):
+		w = cidr.Widths{IPv4: 32, IPv6: 128} // a KeyFunc may return any address
+	case slices.ContainsFunc(u.parts, func(part Key) bool { return part.needs().kind != always }): // see noKey
 		w = ofByIP
 	}
 	return w
