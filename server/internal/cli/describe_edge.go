@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/lib/convert"
+	"github.com/jatah-io/jatah/internal/lib/logging"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/server/internal/config"
@@ -30,7 +31,7 @@ func checkEdge(w io.Writer, cfg config.Config) error {
 	for _, r := range cfg.Edge.Rules {
 		fmt.Fprintf(w, "  rule %s: %s: %s\n", r.Name, describeWhen(&r), describeRuleLimits(&r, cfg.Limits))
 	}
-	return daemon.TryEdge(cfg, slog.New(warnings{w}))
+	return daemon.TryEdge(cfg, logging.Direct(slog.New(warnings{w}))) // a queued warning could come after the exit
 }
 
 func describeTrust(cfg config.Config) string {
