@@ -83,12 +83,12 @@ func sameLimit(a, b []byte) bool {
 
 func roundTrip(t *testing.T, seed uint64, l spec.Spec) {
 	t.Helper()
-	b, err := published.Encode(spec.Spec(l))
+	b, err := published.Encode(l)
 	if err != nil {
 		t.Fatal(err)
 	}
 	got, err := published.Decode(b)
-	if err != nil || !got.Equal(spec.Spec(l)) {
+	if err != nil || !got.Equal(l) {
 		t.Errorf("seed %d: Decode = %+v, %v, want %+v", seed, got, err, l)
 	}
 	if again, _ := published.Encode(got); !bytes.Equal(again, b) {

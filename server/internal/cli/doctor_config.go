@@ -59,7 +59,7 @@ const (
 )
 
 // ConfigFindings returns the risks of a valid configuration. It does not repeat what `jatah check` prints about it.
-func ConfigFindings(sources *config.Sources, cfg *config.Config) (all []finding) {
+func ConfigFindings(sources *config.Sources, cfg *config.Config) (all []bodies.Finding) {
 	if cfg.Node.Bind != "" || len(cfg.Node.Servers) > 0 {
 		all = append(all, secretFindings(sources, cfg)...)
 		all = append(all, clusterFindings(cfg)...)
