@@ -111,7 +111,7 @@ func publishAt(tb testing.TB, n *jatah.Node, l jatah.Limit) {
 	must(tb, err)
 }
 
-// instancesAfter is a value for Cluster.Configure. The hosts after the servers dial the addresses of Config.Join.
+// instancesAfter is a value for the field Configure. The hosts after the servers dial the addresses of Config.Join.
 func instancesAfter(servers int) func(int, *testnode.Config) {
 	return func(host int, cfg *testnode.Config) {
 		if host > servers {
