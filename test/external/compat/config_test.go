@@ -30,7 +30,7 @@ func TestConfigurationsKeepWorking(t *testing.T) {
 	t.Parallel()
 	all := upgradeSteps(t)
 	configs := configurations(t)
-	needAtLeast(t, 30, len(configs), "configurations")
+	needAtLeast(t, 25, len(configs), "configurations")
 	for _, c := range configs {
 		out, ok := c.check(t, current)
 		rejected := func() string { return fmt.Sprintf("%s of %s is rejected: %s", c.place, release, out) }

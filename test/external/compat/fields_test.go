@@ -126,8 +126,9 @@ func mostSimilar(fields names, structs names) names {
 
 func (v *tree) jsonStructs(t *testing.T) names {
 	all := names{}
+	// Unlike ./internal/frontend/..., the pattern ./internal/frontend... is no error in a tree without that folder.
 	for _, p := range load(t, packages.Config{Dir: v.dir}, ".", "./client", "./httpapi/...", "./internal/lib/web",
-		"./server/internal/cli/...", "./server/internal/advise") {
+		"./internal/frontend...", "./server/internal/cli/...", "./server/internal/advise") {
 		if len(p.Errors) > 0 {
 			t.Fatal(p.Errors)
 		}
