@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/lib/logging"
 )
 
 var quiet = slog.New(slog.DiscardHandler)
@@ -16,7 +18,8 @@ var quiet = slog.New(slog.DiscardHandler)
 // logged returns a logger and a function that returns its lines.
 func logged() (*slog.Logger, func() []string) {
 	var buf bytes.Buffer
-	return slog.New(slog.NewTextHandler(&buf, nil)), func() []string {
+	log := logging.Direct(slog.New(slog.NewTextHandler(&buf, nil))) // a queued line could come after the check
+	return log, func() []string {
 		return strings.FieldsFunc(buf.String(), func(c rune) bool { return c == '\n' })
 	}
 }
