@@ -48,7 +48,7 @@ type podService struct {
 	*testnode.Cluster
 	started []*pod
 
-	admitted [bookedCustomers]atomic.Int64
+	admitted []atomic.Int64 // by customer
 }
 
 // inService runs a test of a service that has no pods yet.
@@ -56,7 +56,7 @@ func inService(t *testing.T, test func(*podService)) {
 	withNetwork(t, func(_ *testing.T, c *testnode.Cluster) {
 		c.SetDelay(ms/2, ms/2)
 		c.Serve() // nobody yet
-		test(&podService{Cluster: c})
+		test(&podService{Cluster: c, admitted: make([]atomic.Int64, bookedCustomers)})
 	})
 }
 

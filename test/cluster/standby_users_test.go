@@ -42,7 +42,7 @@ func (s *podService) browse(limit string, perSecond float64, during func()) (v v
 		irregular: calls.Count(func(c testnode.Call) bool { return !c.OK || limittest.IsFallback(c.Source) })}
 }
 
-// bookedCustomers is the number of keys whose daily quotas a service keeps books of.
+// bookedCustomers is the number of keys whose daily quotas a service keeps books of, unless a test wants more.
 const bookedCustomers = 150
 
 // charge takes from a daily quota. It returns false after a denial, or when the customer has had far too much.
@@ -52,13 +52,13 @@ func (s *podService) charge(customer int, cost int64) bool {
 
 // spendHalf uses half of each daily quota, and gives the backups time to learn of it.
 func (s *podService) spendHalf() {
-	testnode.Concurrently(bookedCustomers, func(c int) { s.charge(c, podQuota/2) })
+	testnode.Concurrently(len(s.admitted), func(c int) { s.charge(c, podQuota/2) })
 	time.Sleep(sec)
 }
 
 // keepSpending takes 100 tokens a second from the daily quotas while during runs.
 func (s *podService) keepSpending(during func()) {
-	charge := func() { s.charge(s.Random.IntN(bookedCustomers), 1) }
+	charge := func() { s.charge(s.Random.IntN(len(s.admitted)), 1) }
 	defer s.Arrive(func() (func(), time.Duration) { return charge, 10 * ms })()
 	during()
 }
@@ -67,14 +67,14 @@ func (s *podService) keepSpending(during func()) {
 func (s *podService) expectExactQuotas() {
 	s.T.Helper()
 	time.Sleep(sec)
-	testnode.Concurrently(bookedCustomers, func(c int) {
+	testnode.Concurrently(len(s.admitted), func(c int) {
 		for _, cost := range []int64{64, 16, 4, 1} {
 			for more := true; more; {
 				more = s.charge(c, cost)
 			}
 		}
 	})
-	for c := range bookedCustomers {
+	for c := range s.admitted {
 		expect.Equal(s.T, fmt.Sprint("tokens of customer ", c), s.admitted[c].Load(), podQuota)
 	}
 }
@@ -83,7 +83,7 @@ func (s *podService) expectExactQuotas() {
 func (s *podService) lostQuotas() (lost int) {
 	s.T.Helper()
 	daily, _ := s.pods()[0].Lookup("daily")
-	for c := range bookedCustomers {
+	for c := range s.admitted {
 		if limittest.Peek(s.T, daily, fmt.Sprint(c)).Spent < s.admitted[c].Load()-10 {
 			lost++
 		}
@@ -94,8 +94,8 @@ func (s *podService) lostQuotas() (lost int) {
 // expectMostUsageKept allows for what a cluster of equal owners loses when several of them die together.
 func (s *podService) expectMostUsageKept() {
 	s.T.Helper()
-	if lost := s.lostQuotas(); lost > bookedCustomers/8 {
-		s.T.Errorf("%d of %d customers have lost usage, want at most an eighth", lost, bookedCustomers)
+	if lost := s.lostQuotas(); lost > len(s.admitted)/8 {
+		s.T.Errorf("%d of %d customers have lost usage, want at most an eighth", lost, len(s.admitted))
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -112,10 +113,12 @@ func TestARestartOfAllKeepsUsage(t *testing.T) {
 func TestAFewVolumesKeepUsageWhileTheOthersStandBy(t *testing.T) {
 	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
-	for volumes, mostLost := range map[int]int{1: bookedCustomers * 45 / 100, 2: 0, 3: 0} {
+	const customers = 260 // among fewer, chance would decide whether a third stays below 40%
+	for volumes, mostLost := range map[int]int{1: customers * 40 / 100, 2: 0, 3: 0} {
 		t.Run(fmt.Sprint(volumes), func(t *testing.T) {
 			withVolume := volumesIn(t.TempDir()).onlyFirst(volumes)
 			inService(t, func(s *podService) {
+				s.admitted = make([]atomic.Int64, customers)
 				s.start(12, withVolume)
 				expect.Equal(s.T, "owners", len(s.owners()), 3)
 				s.spendHalf()
