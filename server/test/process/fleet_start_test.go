@@ -20,7 +20,9 @@ import (
 var fleetStarts = flag.Int("starts", 0, "start thirty peers together so many times; needs two idle cores")
 
 // Thirty peers overload two cores while they meet, and must not keep themselves overloaded. On a busy machine they
-// have too little CPU to settle at all, so the test runs only when it is asked for.
+// have too little CPU to settle at all, so the test runs only when it is asked for. Each start takes 30 s:
+//
+//	go test -count=1 -v -timeout 20m -tags system ./server/test/process -run TestThirtyPeers -starts 20
 func TestThirtyPeersThatStartTogetherSettle(t *testing.T) {
 	if *fleetStarts == 0 {
 		t.Skip("runs with -starts N")

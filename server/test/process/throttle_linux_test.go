@@ -24,7 +24,9 @@ var (
 )
 
 // Each node runs for 15 ms at a time. A busy machine may not give it those, which is a real stall, so the test runs
-// only when it is asked for.
+// only when it is asked for:
+//
+//	go test -count=1 -tags system ./server/test/process -run TestThrottledNodes -throttle
 func TestThrottledNodesAdmitNoExtraToken(t *testing.T) {
 	if !*withThrottling {
 		t.Skip("runs with -throttle")

@@ -4,6 +4,7 @@
 # "run.sh -test.run 'TestMinimalPeers|TestBudgetPeers'" those of the two shorter manifests.
 #
 # To use another cluster, set both of these. The test makes its own namespaces there, and deletes them at the end.
+# It leaves the images. The cluster needs a default StorageClass and 2 free CPUs. We have not yet tried that with kind.
 #
 #   JATAH_TEST_KUBECONFIG   a kubeconfig file of that cluster, other than your default one
 #   JATAH_TEST_LOAD_IMAGE   a command that loads the image archive in its last argument: "kind load image-archive"
