@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"go.yaml.in/yaml/v4"
+
 	"github.com/jatah-io/jatah/internal/frontend/bodies"
 )
 
@@ -70,16 +72,29 @@ func TestTheReferenceListsExactlyTheProblems(t *testing.T) {
 	compareTable(t, "Errors", 1, types)
 }
 
-func TestTheReferenceNamesTheFields(t *testing.T) {
-	names := slices.Clone(fieldNames)
-	for _, body := range []any{bodies.Peek{}, bodies.Cluster{}, bodies.Member{}} {
-		for field := range reflect.TypeOf(body).Fields() {
-			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-			names = append(names, name)
+func TestOpenAPINamesTheFieldsOfReports(t *testing.T) {
+	var spec struct {
+		Components struct {
+			Schemas map[string]struct{ Properties map[string]any }
 		}
 	}
+	if err := yaml.Unmarshal(openAPI, &spec); err != nil {
+		t.Fatal(err)
+	}
+	reports := map[string]any{"KeyState": bodies.Peek{}, "Cluster": bodies.Cluster{}, "Member": bodies.Member{}}
+	for schema, body := range reports {
+		for field := range reflect.TypeOf(body).Fields() {
+			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+			if _, ok := spec.Components.Schemas[schema].Properties[name]; !ok {
+				t.Errorf("the schema %s of openapi.yaml lacks the field %s", schema, name)
+			}
+		}
+	}
+}
+
+func TestTheReferenceNamesTheFieldsOfRequests(t *testing.T) {
 	page := readText(t, referencePage)
-	for _, name := range names {
+	for _, name := range fieldNames {
 		if !strings.Contains(page, "`"+name+"`") {
 			t.Errorf("%s lacks the field %s", referencePage, name)
 		}
