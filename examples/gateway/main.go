@@ -1,6 +1,18 @@
 // Command gateway holds each customer to a budget, in front of a chat API with streamed answers.
 //
-// docs/how-to/budgets.md explains it. gateway.py is its counterpart on FastAPI. Both read these variables:
+// In this directory, start a server and the gateway, each in its own terminal:
+//
+//	jatah serve --config jatah.yaml
+//	UPSTREAM_URL=http://127.0.0.1:8000/v1/chat/completions go run .   # with the address of your chat API
+//
+// Then send a request as Ada, and see what it has cost her:
+//
+//	curl -N -H 'Authorization: Bearer key-of-ada' http://127.0.0.1:8090/v1/chat/completions \
+//	  --json '{"model":"small","max_tokens":200,"messages":[{"role":"user","content":"Hello"}]}'
+//	jatah keys budget
+//
+// docs/how-to/budgets.md explains the gateway. gateway.py is its counterpart on FastAPI, and says what to install. Both
+// read these variables:
 //
 //   - UPSTREAM_URL and UPSTREAM_TOKEN are the chat API and its bearer token.
 //   - JATAH_URLS lists the nodes (http://127.0.0.1:8080), and JATAH_TOKEN is a token with the role take.
