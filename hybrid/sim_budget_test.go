@@ -71,8 +71,19 @@ func (s *simulation) measure(k *simKey, h *checker.History) {
 		slices.ContainsFunc(k.history, func(op *operation) bool { return !isPlain(op) }) {
 		return
 	}
+	// The rules let each call last longer by the skew of the clocks. The exact limiter would refill in that time, and
+	// then count the right denials of a whole flood as false.
+	exact := *h
+	exact.Calls = nil
+	for _, c := range h.Calls {
+		if op, isCall := c.Tag.(*operation); isCall {
+			c = new(*c)
+			c.To = op.done
+			exact.Calls = append(exact.Calls, c)
+		}
+	}
 	for i, sum := range []*checker.Accuracy{&m.healthy, &m.oneFailure, &m.worse} {
-		sum.Add(h, func(c *checker.Call) bool {
+		sum.Add(&exact, func(c *checker.Call) bool {
 			worst := 0
 			if s.during(lossy, c.From, c.To) != nil {
 				worst = 2
@@ -117,7 +128,7 @@ func (b *budgets) check(t *testing.T) {
 		what      string
 		got, most float64
 	}{
-		{"takes within the limit denied outside of faults", b.healthy.DeniedPercent(), 2},
+		{"takes within the limit denied outside of faults", b.healthy.DeniedPercent(), 0.5},
 		{"takes within the limit denied in one failure", b.oneFailure.DeniedPercent(), 5},
 		{"takes within the limit denied in worse faults", b.worse.DeniedPercent(), 12},
 		{"takes beyond the limit allowed in one failure", b.oneFailure.PassedPercent(), 5},
