@@ -9,43 +9,73 @@ import (
 )
 
 // An entry is a record in the arena: a header, the key, the data, and slack into which the data can grow.
-// With the flag ownMeter, the bytes of the key are followed by a meter and its length. keyLen includes both.
+// With the flag ownMeter, the bytes of the key are followed by a meter and its length. The key's length includes both.
 // The slice may go on beyond the end of the entry.
 type entry []byte
 
 // The offsets of the header's fields. A lookup reads the kind first, and the key next. They are at opposite ends, so
 // the processor fetches both cache lines of an entry at once.
 const (
-	atKind     = 0 // the flags are its lowest bits
-	atDataLen  = 4
-	atKeyLen   = 8
-	atSlack    = 10
-	atUpdated  = 12
-	atExpires  = 20
-	headerSize = 28
+	atWord      = 0 // the flags are its lowest bits, and the kind is next
+	atUpdated   = 4
+	atExpires   = 12
+	shortHeader = 20
+
+	// Only a long header has these fields.
+	atDataLen  = 20
+	atKeyLen   = 24
+	atSlack    = 26
+	longHeader = 28
 )
 
 // The flags of an entry.
 const (
 	deleted = 1 << iota
 	unsent
-	skipped // the last change is not to be sent: see Table.SkipChanges
-	ownMeter
-	flagBits = iota
+	skipped  // the last change is not to be sent: see Table.SkipChanges
+	long     // the header is long
+	ownMeter // only in a long header
 )
 
-// align divides the size of every entry.
-const align = 4
+// Most entries have small numbers, and so a short header, whose word has them all. These are their lowest bits there.
+// The word of a long header has only the flags and the kind.
+const (
+	kindShift     = 4
+	dataLenShift  = 10
+	capacityShift = 17 // the data and the slack
+	keyLenShift   = 24
 
-// maxSlack bounds the slack of a new entry.
-const maxSlack = math.MaxUint16 / 2
+	maxShortKind = 1<<(dataLenShift-kindShift) - 1
+	maxShortData = 1<<(capacityShift-dataLenShift) - 1
+	maxShortKey  = math.MaxUint8
+
+	longKindShift = 5
+)
+
+const (
+	// maxSlack bounds the slack of a new entry.
+	maxSlack = math.MaxUint16 / 2
+	// A new key with less data than minGrowing gets no slack. Most such keys keep their size, or never return.
+	minGrowing = 24
+)
 
 var le = binary.LittleEndian
 
-// entrySize returns the size of a new entry. The slack grows with the data, so that a growing log seldom moves.
-func entrySize(r *Record, meter string) int {
-	slack := min(max(1, len(r.Data)/8), maxSlack)
-	return (headerSize + len(r.Key) + meterSize(meter) + len(r.Data) + slack + align - 1) / align * align
+// A layout has the sizes of a new entry.
+type layout struct{ header, size int }
+
+// layoutOf returns the layout for a record that is new, or that moves. The slack grows with the data, so that a growing
+// log seldom moves.
+func layoutOf(r *Record, meter storedMeter, moves bool) layout {
+	capacity := len(r.Data)
+	if moves || capacity >= minGrowing {
+		capacity += min(1+capacity/8, maxSlack)
+	}
+	header := longHeader
+	if meter.inEntry == "" && meter.kindAtMost <= maxShortKind && len(r.Key) <= maxShortKey && capacity <= maxShortData {
+		header = shortHeader
+	}
+	return layout{header, header + len(r.Key) + meterSize(meter.inEntry) + capacity}
 }
 
 // meterSize returns the bytes that a meter takes in an entry.
@@ -56,73 +86,121 @@ func meterSize(meter string) int {
 	return len(meter) + 2
 }
 
-// header returns an array, so that one bounds check covers all fields.
-func (e entry) header() *[headerSize]byte { return (*[headerSize]byte)(e) }
+// header returns an array, so that one bounds check covers the fields of a short header.
+func (e entry) header() *[shortHeader]byte { return (*[shortHeader]byte)(e) }
 
+func (e entry) word() uint32           { return le.Uint32(e.header()[atWord:]) }
 func (e entry) updated() clock.Instant { return clock.Instant(le.Uint64(e.header()[atUpdated:])) }
 func (e entry) expires() clock.Instant { return clock.Instant(le.Uint64(e.header()[atExpires:])) }
-func (e entry) kind() uint32           { return le.Uint32(e.header()[atKind:]) >> flagBits }
-func (e entry) dataLen() int           { return int(le.Uint32(e.header()[atDataLen:])) }
-func (e entry) keyLen() int            { return int(le.Uint16(e.header()[atKeyLen:])) }
-func (e entry) capacity() int          { return e.dataLen() + int(le.Uint16(e.header()[atSlack:])) }
-func (e entry) size() int              { return headerSize + e.keyLen() + e.capacity() }
+
+func (e entry) kind() uint32 {
+	if e.is(long) {
+		return e.word() >> longKindShift
+	}
+	return e.word() >> kindShift & maxShortKind
+}
+
+// dataAt returns the offset of the data.
+func (e entry) dataAt() int {
+	if e.is(long) {
+		return longHeader + int(le.Uint16(e[atKeyLen:]))
+	}
+	return shortHeader + int(e.word()>>keyLenShift)
+}
+
+func (e entry) dataLen() int {
+	if e.is(long) {
+		return int(le.Uint32(e[atDataLen:]))
+	}
+	return int(e.word() >> dataLenShift & maxShortData)
+}
+
+// capacity returns the bytes of the data and the slack.
+func (e entry) capacity() int {
+	if e.is(long) {
+		return int(le.Uint32(e[atDataLen:])) + int(le.Uint16(e[atSlack:]))
+	}
+	return int(e.word() >> capacityShift & maxShortData)
+}
+
+func (e entry) size() int { return e.dataAt() + e.capacity() }
 
 func (e entry) key() string {
-	n := e.keyLen()
-	if e.is(ownMeter) {
-		n -= meterSize(e.meter())
+	start, end := shortHeader, e.dataAt()
+	if e.is(long) {
+		start, end = longHeader, end-meterSize(e.meter())
 	}
-	return unsafe.String(&e[headerSize], n)
+	return text(e[start:end])
 }
 
-// meter returns the meter of an entry with the flag ownMeter. Its bytes never change, so the caller may keep it.
+// meter returns the meter of an entry with the flag ownMeter, or "". Its bytes never change, so the caller may keep it.
 func (e entry) meter() string {
-	end := headerSize + e.keyLen() - 2
-	n := int(le.Uint16(e[end:]))
-	return unsafe.String(&e[end-n], n)
+	if !e.is(long | ownMeter) {
+		return ""
+	}
+	end := e.dataAt() - 2
+	return text(e[end-int(le.Uint16(e[end:])) : end])
 }
+
+func text(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 func (e entry) data() []byte {
 	n := e.dataLen()
-	return e[headerSize+e.keyLen():][:n:n]
+	return e[e.dataAt():][:n:n]
 }
 
+func (e entry) setWord(word uint32)         { le.PutUint32(e.header()[atWord:], word) }
 func (e entry) setUpdated(at clock.Instant) { le.PutUint64(e.header()[atUpdated:], uint64(at)) }
 func (e entry) setExpires(at clock.Instant) { le.PutUint64(e.header()[atExpires:], uint64(at)) }
 
-// setKind also clears the flags.
-func (e entry) setKind(kind uint32) { le.PutUint32(e.header()[atKind:], kind<<flagBits) }
+func (e entry) setKind(kind uint32) {
+	shift := kindShift
+	if e.is(long) {
+		shift = longKindShift
+	}
+	e.setWord(e.word()&^(e.kind()<<shift) | kind<<shift)
+}
 
-func (e entry) is(flag byte) bool { return e[atKind]&flag != 0 }
+// is reports whether the entry has all of the flags.
+func (e entry) is(flags byte) bool { return e[atWord]&flags == flags }
 
 func (e entry) mark(flag byte, on bool) {
-	e[atKind] &^= flag
+	e[atWord] &^= flag
 	if on {
-		e[atKind] |= flag
+		e[atWord] |= flag
 	}
 }
 
-// init writes the key of a new entry and its own meter, if any. The rest of the slice becomes its data capacity.
-func (e entry) init(key, meter string) {
+// init writes the key of a new entry and its own meter, if any. The rest of the slice becomes its data.
+func (e entry) init(header int, kind uint32, key, meter string) {
 	n := len(key) + meterSize(meter)
-	le.PutUint16(e.header()[atKeyLen:], uint16(n))
-	le.PutUint32(e.header()[atDataLen:], uint32(len(e)-headerSize-n))
-	copy(e[headerSize:], key)
+	capacity := uint32(len(e) - header - n)
+	copy(e[header:], key)
+	if header == shortHeader {
+		e.setWord(kind<<kindShift | capacity<<dataLenShift | capacity<<capacityShift | uint32(n)<<keyLenShift)
+		return
+	}
+	e.setWord(long | kind<<longKindShift)
+	le.PutUint16(e[atKeyLen:], uint16(n))
+	le.PutUint32(e[atDataLen:], capacity)
 	if meter != "" {
 		e.mark(ownMeter, true)
-		copy(e[headerSize+len(key):], meter)
-		le.PutUint16(e[headerSize+n-2:], uint16(len(meter)))
+		copy(e[header+len(key):], meter)
+		le.PutUint16(e[header+n-2:], uint16(len(meter)))
 	}
 }
 
 // resize sets the length of the data. It returns false if n bytes do not fit, or would waste too much space.
 func (e entry) resize(n int) bool {
-	slack := e.capacity() - n
-	if slack < 0 || slack > min(128+n, math.MaxUint16) {
+	switch slack := e.capacity() - n; {
+	case slack < 0 || slack > min(128+n, math.MaxUint16):
 		return false
+	case e.is(long):
+		le.PutUint16(e[atSlack:], uint16(slack))
+		le.PutUint32(e[atDataLen:], uint32(n))
+	default:
+		e.setWord(e.word()&^(maxShortData<<dataLenShift) | uint32(n)<<dataLenShift)
 	}
-	le.PutUint16(e.header()[atSlack:], uint16(slack))
-	le.PutUint32(e.header()[atDataLen:], uint32(n))
 	return true
 }
 

@@ -21,7 +21,8 @@ type model struct {
 	*testing.T
 	*rand.Rand
 	table            *Table
-	keys             int
+	keys, tables     int
+	keyLen           int // how often a key repeats its number, at most
 	records          map[id]Record
 	unsent, inFlight map[id]bool
 	skipped          map[id]bool // the table may offer these too, and must after SendSkipped
@@ -34,7 +35,10 @@ func TestTableAgreesWithAMap(t *testing.T) {
 			b := budget.New(int64(seed%2*100), int64(seed%3*20_000))
 			w := model{T: t, Rand: rand.New(rand.NewPCG(uint64(seed), 0)), table: New(b, budget.Records),
 				keys: 1 + seed*seed, records: map[id]Record{}, unsent: map[id]bool{}, inFlight: map[id]bool{},
-				skipped: map[id]bool{}}
+				skipped: map[id]bool{}, tables: 3, keyLen: 7}
+			if seed%4 == 3 { // on both sides of what a short header holds
+				w.tables, w.keyLen = maxShortKind, maxShortKey/2
+			}
 			for range 5000 {
 				w.step()
 				if n := len(w.records); w.table.Len() != n || b.Keys() != int64(n) {
@@ -50,7 +54,7 @@ func TestTableAgreesWithAMap(t *testing.T) {
 
 func (w *model) step() {
 	n := w.IntN(w.keys)
-	k := id{strconv.Itoa(w.IntN(3)), strings.Repeat(strconv.Itoa(n), n%7)}
+	k := id{strconv.Itoa(w.IntN(w.tables)), strings.Repeat(strconv.Itoa(n), n%w.keyLen)}
 	switch op := w.IntN(1000); {
 	case op < 790:
 		w.put(k, op < 250)

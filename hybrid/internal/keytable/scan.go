@@ -2,8 +2,8 @@ package keytable
 
 // Position is the cursor of a scan. The zero value is the start.
 type Position struct {
-	arena  uint64 // see Table.arenas
-	offset int
+	arena uint64 // see Table.arenas
+	place uint32
 }
 
 // Scan passes the names of the next records to f and advances at. It visits at most most entries.
@@ -14,12 +14,14 @@ func (t *Table) Scan(at *Position, most int, f func(table, key string)) (done bo
 	if at.arena != t.arenas {
 		*at = Position{arena: t.arenas}
 	}
-	for ; most > 0 && at.offset < len(t.arena); most-- {
-		e := entry(t.arena[at.offset:])
+	for place, e := range t.from(at.place) {
+		if most--; most < 0 {
+			at.place = place
+			return false
+		}
 		if t.alive(e) {
 			f(t.kinds.name(e.kind()).table, e.key())
 		}
-		at.offset += e.size()
 	}
-	return at.offset >= len(t.arena)
+	return true
 }

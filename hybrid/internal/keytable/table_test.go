@@ -2,6 +2,8 @@ package keytable
 
 import (
 	"fmt"
+	"math"
+	"reflect"
 	"runtime"
 	"slices"
 	"strings"
@@ -38,7 +40,7 @@ func TestRecordsAreSmallAndCounted(t *testing.T) {
 	}
 	grown := leaks.LiveHeap() - before
 	runtime.KeepAlive(tables)
-	if each := int(grown/b.Keys()) - keyLen; each > 55 || b.Bytes() < grown*95/100 {
+	if each := int(grown/b.Keys()) - keyLen; each > 39 || b.Bytes() < grown*95/100 {
 		t.Errorf("%d bytes beside a key; the heap grew by %d, and %d are counted", each, grown, b.Bytes())
 	}
 }
@@ -86,6 +88,59 @@ func TestLargeRecords(t *testing.T) {
 	if r.Key += "k"; table.Put(&r, true) {
 		t.Error("a key above MaxKey is stored")
 	}
+}
+
+func TestRecordsAtTheBoundsOfAShortHeader(t *testing.T) {
+	table := New(nil, budget.Records)
+	var all []Record
+	for kind := range maxShortKind + 3 {
+		for _, keyLen := range []int{0, maxShortKey, maxShortKey + 1} {
+			size := maxShortData - kind // with their slack, some fit and some do not
+			all = append(all, Record{fmt.Sprint(kind), strings.Repeat("k", keyLen), "5/h", math.MinInt64, math.MaxInt64,
+				slices.Repeat([]byte{0xff}, size)})
+			table.Put(&all[len(all)-1], false)
+		}
+	}
+	for _, when := range []string{"at first", "after a compaction"} {
+		for _, want := range all[3:] {
+			var got Record
+			if table.Get(want.Table, want.Key, &got); !reflect.DeepEqual(got, want) {
+				t.Fatalf("%s: got %v, want %v", when, got, want)
+			}
+		}
+		table.Drop(all[0].Table) // so that each kind gets another number
+		table.compact()
+	}
+}
+
+// Garbage is resident memory too, until the collector runs.
+func TestGrowthCopiesNoRecords(t *testing.T) {
+	table, r := New(nil, budget.Records), user(0)
+	r.Data = make([]byte, 1000)
+	keys := make([]string, 2000)
+	for i := range keys {
+		keys[i] = user(i).Key
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for _, r.Key = range keys {
+		table.Put(r, false)
+	}
+	runtime.ReadMemStats(&after)
+	expect.InRange(t, "allocated bytes", int64(after.TotalAlloc-before.TotalAlloc), table.Bytes()/2, table.Bytes()*11/10)
+}
+
+// Records of very different sizes leave gaps at the ends of blocks, which no compaction can close.
+func TestASweepLeavesATableWithoutHolesAlone(t *testing.T) {
+	table := New(nil, budget.Records)
+	for i := range 200 {
+		r := user(i)
+		r.Data = make([]byte, i%2*maxBlock)
+		table.Put(r, false)
+	}
+	table.Sweep(-1, nil)
+	expect.Equal(t, "compactions", table.arenas, 0)
+	expect.InRange(t, "bytes", table.Bytes(), int64(table.liveBytes), 2*int64(table.liveBytes))
 }
 
 func TestChangesLeaveOldestFirst(t *testing.T) {
