@@ -1,5 +1,5 @@
-// Package ring decides which node owns a key, by consistent hashing. A [Ring] is an immutable snapshot that maps keys
-// to partitions, and partitions to their owners and backups.
+// Package ring decides which node owns a key, by consistent hashing. A [Ring] is an immutable snapshot that maps
+// partitions to their owners and backups.
 //
 // The package is part of Jatah's engine, and has no compatibility promise. Applications use package jatah.
 //
@@ -10,7 +10,7 @@
 //   - owner: the member that a partition is assigned to.
 //   - backup: the member that would own the partition if its owner left.
 //
-// A lookup is [Ring.Hash] of (limit, key), then [Ring.Partition] of the hash, then [Ring.Owner] of the partition.
+// A key's partition is the [Hash] of (limit, key), modulo the number of partitions. [Ring.Owner] names its owner.
 //
 // # Guarantees
 //

@@ -10,7 +10,7 @@ import (
 // When the owner of a key leaves, its backup becomes the owner.
 func Example() {
 	three, _ := ring.New(ring.Config{}, []string{"a", "b", "c"})
-	partition := three.Partition(three.Hash("api", "alice"))
+	partition := int(ring.Hash(0, "api", "alice") % ring.DefaultPartitions)
 	owner, _ := three.Owner(partition)
 	backup, _ := three.Backup(partition)
 

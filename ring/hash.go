@@ -16,9 +16,6 @@ func (s seeded) Sum64(b []byte) uint64 {
 	return d.Sum64()
 }
 
-// Hash is the hash of a limit's key under the ring's seed; see the function [Hash].
-func (r *Ring) Hash(limit, key string) uint64 { return Hash(r.cfg.Seed, limit, key) }
-
 // Hash is xxhash64, under the seed, of the length of limit as 8 bytes (little endian), limit,
 // and key. The length keeps ("a", "bc") and ("ab", "c") apart. It does not allocate.
 func Hash(seed uint64, limit, key string) uint64 {

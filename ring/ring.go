@@ -125,17 +125,6 @@ func (r *Ring) findBackups(owner int32) {
 	r.circle.Add(r.point(owner))
 }
 
-// Partitions returns the number of partitions.
-func (r *Ring) Partitions() int { return r.cfg.Partitions }
-
-// Partition returns the partition of a key's hash, 0 to Partitions-1.
-func (r *Ring) Partition(hash uint64) int {
-	if r.cfg.Partitions == 0 {
-		return 0
-	}
-	return int(hash % uint64(r.cfg.Partitions))
-}
-
 // Owner returns the member that owns partition p. It returns false if the ring is empty or p is out of range.
 func (r *Ring) Owner(p int) (string, bool) {
 	if p < 0 || p >= len(r.owner) {

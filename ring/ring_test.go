@@ -27,7 +27,7 @@ func mustNew(t testing.TB, cfg Config, members ...string) *Ring {
 // owners returns the owner of every partition.
 func owners(t testing.TB, r *Ring) []string {
 	t.Helper()
-	table := make([]string, r.Partitions())
+	table := make([]string, r.cfg.Partitions)
 	for p := range table {
 		owner, ok := r.Owner(p)
 		if ok != (len(r.Members()) > 0) {
@@ -113,7 +113,7 @@ func TestPartitionsWithoutAnOwner(t *testing.T) {
 		expect.Equal(t, fmt.Sprint("backup of ", p), fmt.Sprintln(r.Backup(p)), " false\n")
 	}
 	for _, r := range []*Ring{mustNew(t, Config{}), mustNew(t, Config{}, []string{}...), new(Ring)} {
-		unowned(r, r.Partition(r.Hash("api", "u1")))
+		unowned(r, 0)
 		if len(r.Members()) != 0 || slices.Contains(r.Members(), "") {
 			t.Errorf("an empty ring has the members %q", r.Members())
 		}
@@ -180,7 +180,7 @@ func TestBackupIsTheOwnerOnceTheOwnerLeft(t *testing.T) {
 		r := mustNew(t, cfg, members...)
 		for _, gone := range r.Members() {
 			rest := mustNew(t, cfg, slices.DeleteFunc(r.Members(), func(m string) bool { return m == gone })...)
-			for p := range r.Partitions() {
+			for p := range r.cfg.Partitions {
 				if owner, _ := r.Owner(p); owner != gone {
 					continue
 				}
@@ -249,7 +249,7 @@ func TestARingHasManyReaders(t *testing.T) {
 	for i := range rings {
 		rings[i] = mustNew(t, Config{}, names("n", i+2)...)
 		twin := mustNew(t, Config{}, names("n", i+2)...)
-		for p := range twin.Partitions() {
+		for p := range twin.cfg.Partitions {
 			backup, _ := twin.Backup(p)
 			backups[i] = append(backups[i], backup)
 		}
@@ -259,7 +259,7 @@ func TestARingHasManyReaders(t *testing.T) {
 		all.Go(func() {
 			for round := range 2000 {
 				r := rings[round%len(rings)]
-				p := (round*7 + reader) % r.Partitions()
+				p := (round*7 + reader) % r.cfg.Partitions
 				if backup, ok := r.Backup(p); !ok || backup != backups[len(r.Members())-2][p] {
 					t.Errorf("backup of partition %d among %d is %q, want %q", p, len(r.Members()), backup,
 						backups[len(r.Members())-2][p])
@@ -278,7 +278,7 @@ func TestARingHasManyReaders(t *testing.T) {
 // placeAll builds a ring and computes all its backups.
 func placeAll(t testing.TB, members []string) {
 	r := mustNew(t, Config{}, members...)
-	for p := range r.Partitions() {
+	for p := range r.cfg.Partitions {
 		r.Backup(p)
 	}
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
-	"github.com/jatah-io/jatah/ring"
 )
 
 func TestALossIsReported(t *testing.T) {
@@ -104,11 +103,10 @@ func TestALossIsReported(t *testing.T) {
 }
 
 func keyOfEachPartition(n *jatah.Node) []string {
-	r, _ := ring.New(testnode.Internal(n).Engine().Ring(), []string{n.Name()})
-	keys := make([]string, r.Partitions())
+	keys := make([]string, testnode.Internal(n).Engine().Ring().Partitions)
 	for i := range 20 * len(keys) {
 		key := fmt.Sprint(i)
-		keys[r.Partition(r.Hash(limittest.Daily.Name, key))] = key
+		keys[limittest.PartitionOf(n, limittest.Daily.Name, key)] = key
 	}
 	return keys
 }

@@ -64,8 +64,8 @@ func playStalls(t *testing.T, size int, isLeader bool, stalls []time.Duration) {
 		slow := nodes[i].Name()
 		others := slices.Delete(nodes, i, i+1)
 		stall *= time.Millisecond
-		greedy := keyOwnedBy(placed, "quota", fmt.Sprint("greedy", round), slow)
-		fillPartition(t, placed, others[0], greedy)
+		greedy := keyOwnedBy(placed, others[0], "quota", fmt.Sprint("greedy", round), slow)
+		fillPartition(t, others[0], greedy)
 
 		var users sync.WaitGroup
 		var passed atomic.Int64
@@ -76,7 +76,7 @@ func playStalls(t *testing.T, size int, isLeader bool, stalls []time.Duration) {
 				for _, l := range pageLimits {
 					key := fmt.Sprint(round, "-", at)
 					loadPage(t, &users, n, l.Name, key)
-					loadPage(t, &users, n, l.Name, keyOwnedBy(placed, l.Name, key, slow))
+					loadPage(t, &users, n, l.Name, keyOwnedBy(placed, n, l.Name, key, slow))
 				}
 				passed.Add(int64(testnode.RouteTo(t, limittest.Resolve(n, "quota")).Send(greedy, 30, 0).Allowed()))
 			})
@@ -101,23 +101,23 @@ func playStalls(t *testing.T, size int, isLeader bool, stalls []time.Duration) {
 
 // fillPartition adds many quotas to the partition of a key. Requests wait longer when such a partition moves in a
 // deployment. They must not when a stall moves it.
-func fillPartition(t *testing.T, r *ring.Ring, n *jatah.Node, key string) {
+func fillPartition(t *testing.T, n *jatah.Node, key string) {
 	quota, _ := n.Lookup("quota")
-	partition := r.Partition(r.Hash("quota", key))
+	partition := limittest.PartitionOf(n, "quota", key)
 	for i, keys := 0, 0; keys < 300; i++ {
 		other := key + "-neighbor-" + strconv.Itoa(i)
-		if r.Partition(r.Hash("quota", other)) == partition {
+		if limittest.PartitionOf(n, "quota", other) == partition {
 			quota.Take(t.Context(), other, 1)
 			keys++
 		}
 	}
 }
 
-// keyOwnedBy returns a key that begins with prefix, and that the ring gives to a node.
-func keyOwnedBy(r *ring.Ring, limit, prefix, node string) string {
+// keyOwnedBy returns a key that begins with prefix, and that the ring of n's cluster gives to a node.
+func keyOwnedBy(r *ring.Ring, n *jatah.Node, limit, prefix, node string) string {
 	for i := 0; ; i++ {
 		key := fmt.Sprint(prefix, "-", i)
-		if owner, _ := r.Owner(r.Partition(r.Hash(limit, key))); owner == node {
+		if owner, _ := r.Owner(limittest.PartitionOf(n, limit, key)); owner == node {
 			return key
 		}
 	}

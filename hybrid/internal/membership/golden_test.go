@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/lib/wire"
 	"github.com/jatah-io/jatah/internal/testkit/golden"
+	"github.com/jatah-io/jatah/ring"
 )
 
 func TestGoldenOfAHeartbeat(t *testing.T) {
@@ -29,7 +30,7 @@ func TestGoldenOfPlacements(t *testing.T) {
 	for _, zones := range []string{"---", "aabbcc", "aa--", "aabcdef", "aaabbcdefg"} {
 		p := place(inZones(zones))
 		var names []byte
-		for i := range p.ring.Partitions() {
+		for i := range ring.DefaultPartitions {
 			names = fmt.Append(names, p.owner(i), p.backup(i))
 		}
 		golden.Value(t, "placement-"+zones, crc32.ChecksumIEEE(names))

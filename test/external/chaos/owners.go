@@ -90,7 +90,8 @@ func (c *cluster) define(ctx context.Context, l client.Limit) error {
 			if err != nil {
 				return err
 			}
-			if want, _ := r.Owner(r.Partition(r.Hash(q.Limit, q.Key[0]))); s.Owner != want {
+			partition := int(ring.Hash(0, q.Limit, q.Key[0]) % ring.DefaultPartitions)
+			if want, _ := r.Owner(partition); s.Owner != want {
 				return fmt.Errorf("%s names the owner %s, and our ring names %s", n.name, s.Owner, want)
 			}
 		}
