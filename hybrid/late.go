@@ -5,6 +5,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/lib/clock"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // correctLate handles an outcome that arrives after the request has ended. If the owner's count or its list of permits
@@ -50,7 +51,7 @@ func (s *Forwarded) correctLate(reply *owner.Reply, now clock.Instant) {
 // slow rate among several is enough: under 5/min and 20/day, the lost tokens would use up the day.
 func (s *Forwarded) forfeitsLateTake() bool {
 	isSlow := s.Def.Meter.Retention() > bucket.SlowRefill
-	timedOutUnderWait := s.Def.Spec.Fallback == spec.FallbackWait && s.fwd.Expired()
+	timedOutUnderWait := s.Def.Spec.Fallback == model.FallbackWait && s.fwd.Expired()
 	//jatah:mutant fallback-wait-refunds-late-take-of-slow-quota
 	return timedOutUnderWait && !isSlow
 }

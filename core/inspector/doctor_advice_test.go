@@ -25,7 +25,7 @@ func withRule(algorithm string, more ...bucket.Rate) spec.Spec {
 
 func TestTheAdviceHasTheNumbersOfTheLimit(t *testing.T) {
 	inHybrid := perMinute(100, 100)
-	inHybrid.Mode = spec.Hybrid
+	inHybrid.Mode = model.Hybrid
 	daily := spec.Spec{Name: "api", Rate: bucket.Per(10_000, 24*time.Hour)}
 	for _, c := range []struct {
 		nodes int
@@ -51,7 +51,7 @@ func TestTheAdviceHasTheNumbersOfTheLimit(t *testing.T) {
 
 func TestAnExcessAboveTheBurstIsAProblem(t *testing.T) {
 	s := perMinute(100, 20) // at 30 nodes, this is the least burst that covers its excess
-	s.Mode = spec.Hybrid
+	s.Mode = model.Hybrid
 	s.Plans = map[string]spec.Quota{"free": {Rate: s.Rate, Burst: 19}}
 	const want = "plan free ... 30 nodes ... by 20 tokens ... `burst` to 20,"
 	w := review{info: inspect.Info{K: 30}, specs: []spec.Spec{s}}

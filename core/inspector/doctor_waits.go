@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/display"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 const (
@@ -157,7 +158,7 @@ func describeQuota(w hybrid.Waits) string {
 // adviseLocal says which burst or mode lets all nodes decide a cost locally, and at what price.
 func adviseLocal(s spec.Spec, nodes int, cost int64) string {
 	inHybrid := s
-	inHybrid.Mode = spec.Hybrid
+	inHybrid.Mode = model.Hybrid
 	burst, hybridBurst := localBurst(s, nodes, cost), localBurst(inHybrid, nodes, cost)
 	raise := fmt.Sprintf("Raise %s to %d.", burstSetting(&s), burst)
 	setMode := "`mode: hybrid`"

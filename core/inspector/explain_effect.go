@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/internal/display"
 	"github.com/jatah-io/jatah/internal/lib/cidr"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // longDebt is how long a debt must last to deserve a warning. A shorter one would be over before anyone acted on it.
@@ -127,7 +128,7 @@ func (b *Baseline) AfterReset() (e Effect) {
 	}
 	var t text
 	e.Suggestions = b.warnUnseen(&t)
-	knownFull := !b.key.InUse && !b.key.Unresponsive && b.limit.Current().Mode != spec.Split // a peek sees one share
+	knownFull := !b.key.InUse && !b.key.Unresponsive && b.limit.Current().Mode != model.Split // a peek sees one share
 	if b.Seen() && knownFull {
 		t.addf("The key was full already, so the reset changed nothing.")
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // permitRetry is the RetryAfter of a key without a free permit. A permit may come back at any time.
@@ -184,7 +185,7 @@ func (k *probe) debt() (most int64) {
 // usesOnlyOtherShares reports whether the requests of a key in mode split go to other nodes, such as the instances of
 // this server. The full share here then says nothing about the next one.
 func (k *probe) usesOnlyOtherShares() bool {
-	return k.limit.Mode == spec.Split && k.InUse && !k.Unresponsive && k.state.ResetAfter == 0
+	return k.limit.Mode == model.Split && k.InUse && !k.Unresponsive && k.state.ResetAfter == 0
 }
 
 func (k *probe) lacksPermit() bool {

@@ -22,6 +22,7 @@ import (
 	"github.com/jatah-io/jatah/internal/lib/wire"
 	"github.com/jatah-io/jatah/internal/nodeerr"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // To list the keys in use, each owner scans its own keys, and the node that was asked merges the results into a page.
@@ -41,7 +42,7 @@ func (in *Inspector) Keys(ctx context.Context, q inspect.KeysQuery) (inspect.Key
 	if !known {
 		return inspect.KeyPage{}, fmt.Errorf("%w: %q", hybrid.ErrUnknownLimit, q.Limit)
 	}
-	if q.Above > 0 && def.Mode == spec.Split {
+	if q.Above > 0 && def.Mode == model.Split {
 		return inspect.KeyPage{}, nodeerr.Explain(hybrid.ErrInvalid, "in split mode no node knows a key's total usage; "+
 			"list all keys")
 	}
@@ -55,7 +56,7 @@ func (in *Inspector) Keys(ctx context.Context, q inspect.KeysQuery) (inspect.Key
 		return inspect.KeyPage{}, err
 	}
 	page := inspect.KeyPage{Keys: slices.Grow([]inspect.KeyUsage(nil), len(s.Keys))}
-	if def.Mode == spec.Split {
+	if def.Mode == model.Split {
 		page.Missing = s.Missing
 	}
 	if q.Above > 0 {
@@ -252,10 +253,10 @@ func (in *Inspector) scanAll(ctx context.Context, q scanRequest) (s clusterScan)
 // isSplit reports whether a limit has the mode Split. "" stands for any named limit.
 func (in *Inspector) isSplit(limit string) bool {
 	if limit == "" {
-		return slices.ContainsFunc(in.parts.Engine.Limits.Specs(), func(s spec.Spec) bool { return s.Mode == spec.Split })
+		return slices.ContainsFunc(in.parts.Engine.Limits.Specs(), func(s spec.Spec) bool { return s.Mode == model.Split })
 	}
 	s, _ := in.specOf(limit)
-	return s.Mode == spec.Split
+	return s.Mode == model.Split
 }
 
 // endAt notes that the keys after a name are not known. The zero name changes nothing.

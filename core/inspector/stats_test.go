@@ -12,7 +12,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/lib/wire"
-	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/model"
@@ -22,7 +21,7 @@ func someStats() NodeStats {
 	return NodeStats{Node: "n2", Ready: true, K: 3, Stats: FullStats{
 		LeaseLapses: 41, Unavailable: 42, Panics: 43,
 		Limits: []inspect.LimitStats{
-			{Name: "api", Mode: spec.Strict,
+			{Name: "api", Mode: model.Strict,
 				Allowed: [hybrid.Sources]uint64{model.SourceLocal: 7, model.SourceAllow: 9},
 				Denied:  [hybrid.Sources]uint64{model.SourceLocal: 8}, DryRun: 1, Keys: 2, Merged: 3, Permits: 4, Waited: 5},
 			{Name: "idle"},

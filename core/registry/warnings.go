@@ -8,16 +8,17 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/lib/cidr"
 	"github.com/jatah-io/jatah/internal/spec"
+	"github.com/jatah-io/jatah/model"
 )
 
 // LimitWarnings describes the fields of a valid limit that have no effect, or a surprising one. A node logs them when
 // it defines the limit. They are not errors, because they may be intended, or get an effect from a later override.
 func LimitWarnings(l spec.Spec) (all []string) {
-	if l.Mode == spec.Hybrid && !hasAllowances(&l) {
+	if l.Mode == model.Hybrid && !hasAllowances(&l) {
 		all = append(all, fmt.Sprintf("mode hybrid has no effect on the limit %q, which gets no allowances: "+
 			"remove the mode, or see the guide \"Keep decisions local\"", l.Name))
 	}
-	if l.Mode == spec.Split && hasSlowQuota(&l) {
+	if l.Mode == model.Split && hasSlowQuota(&l) {
 		all = append(all, fmt.Sprintf("the limit %q takes over %.0f minutes to refill, but in mode split each "+
 			"deployment gives its keys new tokens: remove the mode", l.Name, bucket.SlowRefill.Minutes()))
 	}

@@ -54,7 +54,7 @@ func CheckImport(algorithm string, rates int, mode string) error {
 			"use fixed_window, anchored_window or token_bucket, or keep the usage with state_dir", algorithm)
 	case rates > 1:
 		return errors.New("a count has the usage of only one of its rates; give the quota a limit of its own")
-	case mode == Split.String():
+	case mode == model.Split.String():
 		return errors.New("in split mode, no node has all usage of a key; use another mode")
 	}
 	return nil
