@@ -45,10 +45,17 @@ func (w *world) logged(size int) (nodes []*node, log *testlog.Log) {
 
 // relayName returns the name of the node that relays the packets from n to a member, or "".
 func (n *node) relayName(to string) string {
-	if relay := n.snap.Load().byName[to].rpc.Relay(); relay != nil {
-		return relay.Name()
+	members := n.snap.Load().byName
+	relay := members[to].rpc.Relay()
+	if relay == nil {
+		return ""
 	}
-	return ""
+	for name, p := range members {
+		if p.rpc == relay {
+			return name
+		}
+	}
+	return "a node that is no member"
 }
 
 // mustEcho sends requests whose bodies and responses need a packet, fragments and a stream.
