@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -113,6 +114,7 @@ func TestMonthsAndOverridesOutliveRestarts(t *testing.T) {
 }
 
 func TestABlockLeavesTheOverrideInPlace(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	for _, size := range []int{1, 3} {
 		synctest.Test(t, func(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -137,7 +138,7 @@ func (all *gateways) call(replica int, takes time.Duration) error {
 }
 
 func TestTheGatewayOfTheGuideGivesNoSecondBudget(t *testing.T) {
-	skipIfSmallUnlessRace(t)
+	scale.SkipIfQuick(t)
 	runGateways(t, func(t *testing.T, all *gateways) {
 		all.at[0].budget.Charge(t.Context(), "ada", 990_000)
 		for i := range 3 {
@@ -165,6 +166,7 @@ func TestTheGatewayOfTheGuideGivesNoSecondBudget(t *testing.T) {
 }
 
 func TestTheGatewayOfTheGuideBacksOffAtAllReplicas(t *testing.T) {
+	scale.SkipIfQuick(t)
 	runGateways(t, func(t *testing.T, all *gateways) {
 		err := all.at[0].call(t.Context(), "ada", 8000, func() (int64, error) {
 			return 0, all.at[0].backOff(t.Context(), 5*time.Second)
@@ -182,6 +184,7 @@ func TestTheGatewayOfTheGuideBacksOffAtAllReplicas(t *testing.T) {
 }
 
 func TestTheGatewayOfTheGuideSettlesItsStreamsInADeployment(t *testing.T) {
+	scale.SkipIfQuick(t)
 	runGateways(t, func(t *testing.T, all *gateways) {
 		g := all.at[0]
 		server := httptest.NewTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -208,6 +211,7 @@ func TestTheGatewayOfTheGuideSettlesItsStreamsInADeployment(t *testing.T) {
 
 // A replica that is cut off has a share of 2 of the 4 permits. Its third call is within the limit.
 func TestTheGatewayOfTheGuideAnswers503ForAnEmptyShare(t *testing.T) {
+	scale.SkipIfQuick(t)
 	runGateways(t, func(t *testing.T, all *gateways) {
 		g := all.at[2]
 		g.budget = g.node.MustDefine(jatah.Limit{Name: "lenient", Rate: jatah.PerHour(1e6)}) // fails in no outage
@@ -238,6 +242,7 @@ func TestTheGatewayOfTheGuideAnswers503ForAnEmptyShare(t *testing.T) {
 }
 
 func TestPrepaidCreditKeepsItsUsageAndItsDebt(t *testing.T) {
+	scale.SkipIfQuick(t)
 	runGateways(t, func(t *testing.T, all *gateways) {
 		for _, g := range all.at {
 			g.node.MustDefine(credit)

@@ -144,6 +144,7 @@ func TestEstimatesThatFailAtASlowNodeCostNothing(t *testing.T) {
 }
 
 func TestTakesThatFailAtASlowNodeDoNotUseUpTheDay(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	const users = 12
 	login := jatah.Limit{Name: "login", Rates: []jatah.Rate{jatah.PerMinute(5), jatah.PerDay(20)},

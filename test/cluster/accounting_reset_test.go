@@ -8,6 +8,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -63,7 +64,7 @@ func (s resetScene) wantSpent(want int64) {
 
 // An operator resets a customer during a call. The call's refund must not pay for the usage after the reset.
 func TestARefundFromBeforeAResetReturnsNothing(t *testing.T) {
-	skipIfSmallUnlessRace(t)
+	scale.SkipIfQuick(t)
 	inResetScenes(t, func(s resetScene) {
 		for _, pause := range []time.Duration{time.Millisecond, 7 * time.Second} { // the longer one outlasts a sweep
 			settle := s.hold(50)
@@ -82,6 +83,7 @@ func TestARefundFromBeforeAResetReturnsNothing(t *testing.T) {
 
 // This is the repair of docs/how-to/customer-quotas.md, with open calls that the ledger does not have yet.
 func TestLoweringACountDuringACall(t *testing.T) {
+	scale.SkipIfQuick(t)
 	inResetScenes(t, func(s resetScene) {
 		if s.l.Limit().Algorithm != jatah.FixedWindow {
 			return
@@ -98,6 +100,7 @@ func TestLoweringACountDuringACall(t *testing.T) {
 }
 
 func TestATakeAfterAResetIsRefunded(t *testing.T) {
+	scale.SkipIfQuick(t)
 	inResetScenes(t, func(s resetScene) {
 		for _, pause := range []time.Duration{0, time.Second} {
 			s.l.Take(s.Context(), s.key, 700)

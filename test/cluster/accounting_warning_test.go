@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // warnCustomers calls warnOnce for each customer who has used at least 80% of the quota.
@@ -28,6 +29,7 @@ func warnCustomers(ctx context.Context, node *jatah.Node, warnOnce func(id strin
 // Each customer has an own quota in the default mode, and calls all replicas, which take turns at the poll. The even
 // customers stop exactly at 80%, and the odd ones a token below.
 func TestEachCustomerAbove80PercentIsWarnedOnceADay(t *testing.T) {
+	scale.SkipIfQuick(t)
 	simulate(t, func(t *testing.T) {
 		c := threeNodes(t, jatah.Limit{Name: "daily", Rate: jatah.PerDay(1000), Algorithm: jatah.FixedWindow,
 			Calendar: jatah.CalendarDay})

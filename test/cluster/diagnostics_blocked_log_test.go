@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -49,6 +50,7 @@ func (h pipeHandler) Handle(ctx context.Context, r slog.Record) error {
 }
 
 func TestABlockedLogStallsNeitherAJoinNorClose(t *testing.T) {
+	scale.SkipIfQuick(t)
 	simulate(t, func(t *testing.T) {
 		var log pipe
 		defer log.read()

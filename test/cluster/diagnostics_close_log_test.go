@@ -63,6 +63,7 @@ func (s *closeScene) isolate() {
 }
 
 func TestCloseLogsWhatHasBecomeOfTheCounts(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	const (
 		info, warn = slog.LevelInfo, slog.LevelWarn

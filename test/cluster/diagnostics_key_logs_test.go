@@ -70,7 +70,7 @@ func (k *keyTotals) takeAll(ctx context.Context, n *jatah.Node, requests ...jata
 // forwarding, under a parent, by a guarantee, in a take-all, and by a block. The callers do not stop while a node
 // closes, and a minute ends meanwhile.
 func TestKeyLogsEqualWhatCallersSawInARollingRestart(t *testing.T) {
-	skipIfSmallUnlessRace(t)
+	scale.SkipIfQuick(t)
 	simulate(t, func(t *testing.T) {
 		limits := []jatah.Limit{
 			{Name: "ample", Rate: jatah.PerSecond(10_000)},

@@ -52,13 +52,6 @@ func withChecked(t *testing.T, size int, limit jatah.Limit, keys int, test func(
 
 func withLimits(limits ...jatah.Limit) testnode.Config { return testnode.Config{Limits: limits} }
 
-// skipIfSmallUnlessRace is scale.SkipIfSmall for a test that -short keeps for the race detector.
-func skipIfSmallUnlessRace(t *testing.T) {
-	if !scale.Race {
-		scale.SkipIfSmall(t)
-	}
-}
-
 // must ends the test if a step has failed that it does not examine.
 func must(tb testing.TB, err error) {
 	tb.Helper()

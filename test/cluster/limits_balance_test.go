@@ -14,7 +14,7 @@ import (
 // balance. The key has 20 of its 100 tokens left when the servers crash, and one more refills every 6 s. A full bucket
 // would admit 100 requests, and the share of one of six nodes about 3.
 func TestTheWholeLimitBeginsWithTheKnownBalance(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	simulate(t, func(t *testing.T) {
 		const servers, instances = 3, 3
 		limit := jatah.Limit{Name: "api", Rate: jatah.Per(100, 10*time.Minute)}

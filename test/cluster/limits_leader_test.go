@@ -10,10 +10,12 @@ import (
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestOnlyTheLeaderMakesAConditionalChange(t *testing.T) {
+	scale.SkipIfQuick(t)
 	simulate(t, func(t *testing.T) {
 		c, host := threeNodes(t), 1
 		if c.Node(1).Inspect().Info().Leader == "n1" {

@@ -15,6 +15,7 @@ import (
 )
 
 func TestALossLastsUntilTheSlowestQuotaHasRefilled(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	daily := jatah.Limit{Name: "daily", Rate: jatah.PerDay(100)}
 	// requestDaily takes under a daily quota that only the requests of the last peer name, from keys of some owners.

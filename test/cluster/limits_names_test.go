@@ -16,6 +16,7 @@ import (
 )
 
 func TestWorkInProgressOutlivesASlip(t *testing.T) {
+	scale.SkipIfQuick(t)
 	simulate(t, func(t *testing.T) {
 		limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100)},
 			{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2, TTL: 10 * time.Second}}
@@ -141,6 +142,7 @@ func TestHotKeysAfterASlip(t *testing.T) {
 
 // What the fallback has admitted reaches the owner, even if the fault ends while the limit is undefined.
 func TestASlipKeepsTheBacklog(t *testing.T) {
+	scale.SkipIfQuick(t)
 	simulate(t, func(t *testing.T) {
 		cfg := testnode.Config{Limits: []jatah.Limit{dailyOf("api", 100)}, Servers: testnode.Addrs(3)}
 		c := threeNodes(t) // a limit of the servers would hide the slip

@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -46,6 +47,7 @@ func statedHeaders(l *jatah.Limiter) (int, http.Header) {
 const statedKey = "192.0.2.1"
 
 func TestAnInstanceInTheMinorityStatesTheEnforcedQuota(t *testing.T) {
+	scale.SkipIfQuick(t)
 	window := func(n int64, per time.Duration) jatah.Limit {
 		return jatah.Limit{Algorithm: jatah.FixedWindow, Rate: jatah.Per(n, per)}
 	}
@@ -137,6 +139,7 @@ func TestPeersStateTheQuotaOfEachKeysOwner(t *testing.T) {
 }
 
 func TestAnInstanceStatesItsOwnQuotaOnceThatIsEnforced(t *testing.T) {
+	scale.SkipIfQuick(t)
 	withFleet(t, testnode.Config{}, func(t *testing.T, f *fleet) {
 		wantLimit := func(when string, in instance, want string) {
 			status, head := statedHeaders(in.Limiter)
@@ -157,6 +160,7 @@ func TestAnInstanceStatesItsOwnQuotaOnceThatIsEnforced(t *testing.T) {
 }
 
 func TestTheHTTPAPIStatesTheEnforcedQuota(t *testing.T) {
+	scale.SkipIfQuick(t)
 	withFleet(t, testnode.Config{}, func(t *testing.T, f *fleet) {
 		f.deploy(2, perMinute(30))
 		api := httpapi.New(f.deploy(1, perMinute(300))[0].node, httpapi.Config{})
@@ -174,6 +178,7 @@ func TestTheHTTPAPIStatesTheEnforcedQuota(t *testing.T) {
 }
 
 func TestTheFallbackStatesItsOwnQuota(t *testing.T) {
+	scale.SkipIfQuick(t)
 	withFleet(t, testnode.Config{}, func(t *testing.T, f *fleet) {
 		f.deploy(2, perMinute(30))
 		canary := f.deploy(1, perMinute(300))[0]
@@ -186,6 +191,7 @@ func TestTheFallbackStatesItsOwnQuota(t *testing.T) {
 
 // A client who reaches all replicas gains nothing from one with a higher limit, such as a forgotten one.
 func TestOneReplicaDoesNotRaiseTheLimit(t *testing.T) {
+	scale.SkipIfQuick(t)
 	withFleet(t, testnode.Config{}, func(t *testing.T, f *fleet) {
 		app := append(f.deploy(2, perTenSeconds(30)), f.deploy(1, perTenSeconds(300))...)
 		expect.InRange(t, "admitted in 3 s", f.send(app, "abuser", 600, 5*time.Millisecond).Allowed(), 30, 40)

@@ -183,6 +183,7 @@ func TestALargeChargeCountsAfterATopUp(t *testing.T) {
 }
 
 func TestALargeChargeInAnOutageCountsInFull(t *testing.T) {
+	scale.SkipIfQuick(t)
 	withFleet(t, testnode.Config{}, func(t *testing.T, f *fleet) {
 		app := f.deploy(1, budgetUnder(jatah.FixedWindow))[0]
 		free := withMonthly(t, app.Limiter, 2000)

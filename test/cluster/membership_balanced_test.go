@@ -46,6 +46,7 @@ func TestADeploymentBehindOneAddressKeepsUsage(t *testing.T) {
 
 // Each host has its own rules for a Kubernetes Service, which may list only the local pod for some seconds.
 func TestPeersMeetIfTheirBalancersLearnOfEachOtherLate(t *testing.T) {
+	scale.SkipIfQuick(t)
 	withNetwork(t, func(t *testing.T, c *testnode.Cluster) {
 		c.SetConditions(checked.LAN)
 		for host := 1; host <= 2; host++ {

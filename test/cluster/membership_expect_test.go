@@ -62,6 +62,7 @@ func (p *budgetPeers) spend(times int, hosts ...int) (passed int) {
 }
 
 func TestExpectHoldsBehindAFirewallThatRejects(t *testing.T) {
+	scale.SkipIfQuick(t)
 	forEachLastPeer(t, 3, 3, func(p *budgetPeers, last int, others []int) {
 		p.spend(1, others[0])
 		time.Sleep(time.Second)
@@ -98,6 +99,7 @@ func loneSurvivorServes(t *testing.T, size, expected int) {
 }
 
 func TestOneReplacementEndsTheWaitOfALoneSurvivor(t *testing.T) {
+	scale.SkipIfQuick(t)
 	testnode.NeedUDP(t, "a refused connection proves no crash of a node that needs a tunnel")
 	forEachLastPeer(t, 3, 3, func(p *budgetPeers, last int, others []int) {
 		p.Kill(others...)
@@ -110,6 +112,7 @@ func TestOneReplacementEndsTheWaitOfALoneSurvivor(t *testing.T) {
 }
 
 func TestADrainToOnePeerKeepsTheCountsDespiteExpect(t *testing.T) {
+	scale.SkipIfQuick(t)
 	for name, together := range map[string]bool{"one by one": false, "together": true} {
 		t.Run(name, func(t *testing.T) {
 			forEachLastPeer(t, 3, 3, func(p *budgetPeers, last int, others []int) {

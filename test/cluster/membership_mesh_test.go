@@ -57,6 +57,7 @@ func (c *inspectedConn) Read(b []byte) (int, error) {
 }
 
 func TestAClusterFormsBehindAProxyThatWaitsForFiveBytes(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	for name, layout := range map[string]struct {
 		instances int

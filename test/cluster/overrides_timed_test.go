@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/core/registry"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -31,6 +32,7 @@ func wantQuota(t *testing.T, when, key string, want int64, nodes ...*jatah.Node)
 }
 
 func TestAContractAppliesAgainAfterARaise(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	const key = "203.0.113.7"
 	for _, target := range []jatah.Override{{Key: key}, {Key: "203.0.113.0/24"}, {Prefix: "203."}} {
@@ -120,7 +122,7 @@ func TestHarmlessEndsAreAccepted(t *testing.T) {
 
 // A replica is cut off, and changes keys whose permanent overrides it has never seen.
 func TestATimedOverrideKeepsThePermanentOneThatItsNodeLacks(t *testing.T) {
-	skipIfSmallUnlessRace(t)
+	scale.SkipIfQuick(t)
 	simulate(t, func(t *testing.T) {
 		cfg := withAPI("")
 		cfg.SyncInterval = time.Second // makes the idle minutes cheap

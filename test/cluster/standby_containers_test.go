@@ -72,6 +72,7 @@ func (s *podService) expectManyKeysKept() {
 }
 
 func TestOperatorsSeeTheBoundOfASmallContainer(t *testing.T) {
+	scale.SkipIfQuick(t)
 	inContainers(t, func(s *podService) {
 		var log testlog.Log
 		p := s.addContainer(tiny, func(_ int, cfg *jatah.Config) { cfg.Logger = log.Logger() })

@@ -11,7 +11,7 @@ import (
 )
 
 func TestAllOwnersStopTogether(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	for _, within := range scale.Rows(1, 0, sec) {
 		t.Run(within.String(), func(t *testing.T) {
 			inService(t, func(s *podService) {

@@ -27,7 +27,7 @@ func (s *podService) startAsleep() []*pod {
 }
 
 func TestOnlyStandbysSleep(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	inService(t, func(s *podService) {
 		standbys := s.startAsleep()
 		expect.InRange(s.T, "standbys", len(standbys), 4, 5)
@@ -51,7 +51,7 @@ func TestOnlyStandbysSleep(t *testing.T) {
 
 // Each pause ends at another point of the standby's sleep, or of the time in which its sessions expire.
 func TestASleepingStandbyDelaysNoDelta(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	inService(t, func(s *podService) {
 		standby := s.startAsleep()[0]
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerDay(10_000)}
@@ -116,7 +116,7 @@ func TestSleepingStandbysDelayNoFailover(t *testing.T) {
 
 // No request wakes a standby that is promoted in an idle cluster, but an owner needs its tick for its backups.
 func TestAPromotedStandbyIsAwakeAtOnce(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	inService(t, func(s *podService) {
 		standbys := s.startAsleep()
 		s.kill(slices.DeleteFunc(s.owners(), (*pod).leads)[0])

@@ -22,7 +22,7 @@ func onMachines(n int) setup {
 }
 
 func TestTheMinimalManifestSurvivesAMachine(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	manifest, err := os.ReadFile("../../deploy/kubernetes/peers-minimal.yaml")
 	expect.Is(t, "reading the manifest", err, nil)
 	const zone = `{name: JATAH_CLUSTER_ZONE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}`

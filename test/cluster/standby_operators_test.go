@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/contrib/metrics"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -98,6 +99,7 @@ func (s *podService) expectOwnersShown() {
 }
 
 func TestTwelveHealthyPeersAlarmNobody(t *testing.T) {
+	scale.SkipIfQuick(t)
 	for name, zones := range map[string][]string{"no zones": {""}, "three zones": {"a", "b", "c"}} {
 		t.Run(name, func(t *testing.T) {
 			inService(t, func(s *podService) {
@@ -118,6 +120,7 @@ func TestTwelveHealthyPeersAlarmNobody(t *testing.T) {
 
 // Standbys measure the round trips to each other only when they meet, which may be while a replica is slow.
 func TestTheDoctorForgetsASlowStart(t *testing.T) {
+	scale.SkipIfQuick(t)
 	inService(t, func(s *podService) {
 		s.start(8, nil)
 		s.SetDelay(10*ms, 10*ms)

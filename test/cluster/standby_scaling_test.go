@@ -36,7 +36,7 @@ func TestThirtyPeersSendAtMostOnePacketPerRequest(t *testing.T) {
 }
 
 func TestAStandbyComesAndGoesWithoutMovingKeys(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	inService(t, func(s *podService) {
 		s.start(10, nil)
 		s.browse("default", 1000, sleep(sec))

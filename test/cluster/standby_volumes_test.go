@@ -38,7 +38,7 @@ func (with setup) onlyFirst(n int) setup {
 
 // A StatefulSet is updated from its highest ordinal down, so its oldest pods are those that a scale-down removes.
 func TestARestartWithFewerReplicasAfterAnUpdateKeepsMostUsage(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	withVolume := volumesIn(t.TempDir())
 	inService(t, func(s *podService) {
 		for i, p := range slices.Backward(s.start(9, withVolume)) {
@@ -132,7 +132,7 @@ func TestAFewVolumesKeepUsageWhileTheOthersStandBy(t *testing.T) {
 
 // The only three peers with a volume run in one zone, which vanishes.
 func TestVolumesInOneZoneDoNotHoldBothCopies(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	withVolume := volumesIn(t.TempDir()).onlyFirst(3)
 	inService(t, func(s *podService) {
 		pods := s.start(9, func(i int, cfg *jatah.Config) {

@@ -11,11 +11,13 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // In a container, each start has a new host name.
 func TestABlockIsFoundUnderANewName(t *testing.T) {
+	scale.SkipIfQuick(t)
 	for what, fault := range map[string]func(dir string){
 		"without the keys":    func(dir string) { os.Remove(dir + "/a.state") },
 		"beside damaged keys": func(dir string) { editFile(t, dir+"/a.state", flipBit) },
@@ -45,6 +47,7 @@ func TestABlockIsFoundUnderANewName(t *testing.T) {
 
 // A deployment starts the new container before it stops the old one.
 func TestANewNodeCopiesTheFilesOfAPredecessorThatStopsSoon(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	for what, c := range map[string]struct {
 		isNew, copies bool
@@ -84,6 +87,7 @@ func TestANewNodeCopiesTheFilesOfAPredecessorThatStopsSoon(t *testing.T) {
 
 // Each deployment has a new name, and starts before its predecessor stops.
 func TestADeploymentUndoesNoResetRefundOrRemoval(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	daily := jatah.Limit{Name: "daily", Rate: jatah.PerDay(1000), Algorithm: jatah.FixedWindow}
 	block := jatah.Override{Key: "evil", Block: true}
@@ -148,6 +152,7 @@ func TestANeighbourWhoseFilesWereCopiedKeepsThem(t *testing.T) {
 
 // A member that stops later may return, and then needs its file for its shares of mode split.
 func TestANodeLooksForOrphansOnlyAfterItsStart(t *testing.T) {
+	scale.SkipIfQuick(t)
 	simulate(t, func(t *testing.T) {
 		dir := t.TempDir()
 		c := testnode.StartCluster(t, 2, testnode.Config{StateDir: dir})

@@ -23,7 +23,7 @@ func allModes(t *testing.T, f func(t *testing.T, limit jatah.Limit)) {
 
 // A half-used daily quota survives every way of stopping and starting the whole cluster.
 func TestQuotaOutlivesTheCluster(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	ways := []struct {
 		name     string

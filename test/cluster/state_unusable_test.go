@@ -81,6 +81,7 @@ var fileFaults = map[string]struct {
 }
 
 func TestAServerDoesNotStartEmptyBesideAnUnusableFile(t *testing.T) {
+	scale.SkipIfQuick(t)
 	for fault, c := range fileFaults {
 		for _, file := range []string{"n1.state", "n1.limits"} {
 			for _, name := range []string{"n1", "new"} {
@@ -129,6 +130,7 @@ func TestAnOlderFileDoesNotMakeUpForAnUnusableOne(t *testing.T) {
 }
 
 func TestAnEmbeddedNodeKeepsAnUnusableFileAndReportsIt(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	for fault, c := range fileFaults {
 		for name, kept := range map[string]string{"n1": "/n1.state.bad-*", "new": "/n1.state"} {

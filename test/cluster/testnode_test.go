@@ -13,6 +13,7 @@ import (
 )
 
 func TestUsageOutlivesACrashAndARestart(t *testing.T) {
+	scale.SkipIfQuick(t)
 	synctest.Test(t, func(t *testing.T) {
 		api := jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Mode: jatah.Strict}
 		c := testnode.StartCluster(t, 3, testnode.Config{Limits: []jatah.Limit{api}})

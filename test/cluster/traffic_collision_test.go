@@ -29,6 +29,7 @@ func collidingKeys() (a, b string) {
 // The hash seed is no secret, so an attacker can craft a key with the hash of another. Nothing may be granted because
 // of the hash alone.
 func TestAResetFreesNoKeyWithTheSameHash(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	spent, other := collidingKeys()
 	if ring.Hash(0, "api", spent) != ring.Hash(0, "api", other) {

@@ -195,7 +195,7 @@ func (p *pods) failuresLogged() (n int) {
 }
 
 func TestACPULimitCostsNoTokenAndDeniesNobody(t *testing.T) {
-	skipIfSmallUnlessRace(t)
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	for _, spec := range scale.Rows(2,
 		podSpec{Stateful: 3, Limited: 1}, podSpec{Stateful: 3, Instances: 6, Limited: 9},
@@ -227,6 +227,7 @@ func TestACPULimitCostsNoTokenAndDeniesNobody(t *testing.T) {
 // The remaining tests guard the users whom a longer wait could harm.
 
 func TestAFailedPodStallsNoCaller(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	for _, silent := range scale.Rows(1, true, false) {
 		for _, victim := range scale.NightRows(1, 1, 2, 3) {
@@ -251,6 +252,7 @@ func TestAFailedPodStallsNoCaller(t *testing.T) {
 
 // A proxy gives up after 100 ms, and the node does not know that.
 func TestWithoutCPULimitsACallerWithAnUntoldTimeoutGetsAnAnswer(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	inPods(t, podSpec{Stateful: 3}, func(p *pods) {
 		p.crashAfter(237*time.Millisecond, 2, true)
@@ -260,7 +262,7 @@ func TestWithoutCPULimitsACallerWithAnUntoldTimeoutGetsAnAnswer(t *testing.T) {
 }
 
 func TestALoweredForwardTimeoutKeepsItsShortWaits(t *testing.T) {
-	skipIfSmallUnlessRace(t)
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	withAndWithoutLimits(t, podSpec{Stateful: 3, ForwardTimeout: 10 * time.Millisecond}, func(p *pods) {
 		p.crashAfter(1437*time.Millisecond, 2, true)
@@ -270,6 +272,7 @@ func TestALoweredForwardTimeoutKeepsItsShortWaits(t *testing.T) {
 }
 
 func TestAChosenForwardTimeoutIsTheWait(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	for _, timeout := range scale.Rows(1, 50*time.Millisecond, 100*time.Millisecond) {
 		withAndWithoutLimits(t, podSpec{Stateful: 3, ForwardTimeout: timeout}, func(p *pods) {
@@ -297,7 +300,7 @@ func TestAHotKeyStaysLocalInPods(t *testing.T) {
 
 // An instance fails while it has allowances. All servers are healthy, and each key asks for three bursts.
 func TestAFailedInstanceSendsNobodyToTheFallback(t *testing.T) {
-	skipIfSmallUnlessRace(t)
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	const ms = time.Millisecond
 	type row struct {
@@ -332,7 +335,7 @@ func TestAFailedInstanceSendsNobodyToTheFallback(t *testing.T) {
 
 // An overloaded owner answers after 120 ms, for as long as the overload lasts.
 func TestALatePodIsSkippedAndReported(t *testing.T) {
-	skipIfSmallUnlessRace(t)
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	withAndWithoutLimits(t, podSpec{Stateful: 3}, func(p *pods) {
 		p.DelayTo(2, []int{1, 3}, 120*time.Millisecond, 120*time.Millisecond)

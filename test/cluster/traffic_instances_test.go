@@ -107,7 +107,7 @@ func TestHybridStaysLocalDuringADeployment(t *testing.T) {
 }
 
 func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	t.Parallel()
 	checked.Run(t, jatah.Limit{Name: "daily", Rate: jatah.PerDay(60)}, 0, func(cc *checked.Cluster) {
 		startMixed(cc, 3)
@@ -151,6 +151,7 @@ func TestInstancesServeTheirSharesWithoutStatefulNodes(t *testing.T) {
 
 // Only the instances define the limits. One of them calls, and the other one observes.
 func TestTheAPIOnInstances(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	for _, stateful := range []int{1, 3} {
 		synctest.Test(t, func(t *testing.T) {

@@ -119,6 +119,7 @@ func TestSprayingGetsNoExtraGuesses(t *testing.T) {
 
 // Such a peer keeps its keys in the backlogs of its fallback.
 func TestInventedKeysLeaveRoomAtAPeerWithoutACluster(t *testing.T) {
+	scale.SkipIfQuick(t)
 	simulate(t, func(t *testing.T) {
 		c := &invaded{Cluster: testnode.NewCluster(t, 1)}
 		n := c.Embed(1, testnode.Config{Join: testnode.AddrsOf(2), Expect: 3, MaxMemory: 8 << 20})

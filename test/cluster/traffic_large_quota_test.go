@@ -15,6 +15,7 @@ import (
 
 // The customer gets what the new quota has left, no more and no less, and is told so from the first call on.
 func TestADowngradeIsExact(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	type downgrade struct {
 		algorithm      jatah.Algorithm
@@ -45,6 +46,7 @@ func TestADowngradeIsExact(t *testing.T) {
 }
 
 func TestTheBalanceIsRightAfterATrial(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	const quota, used = 1000, 700
 	limit := calendarDay("api", quota)
@@ -101,7 +103,7 @@ func TestMoreCustomersThanPosts(t *testing.T) {
 }
 
 func TestALargeQuotaWithASmallBurstStaysLocal(t *testing.T) {
-	skipIfSmallUnlessRace(t)
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	limits := []jatah.Limit{
 		{Rates: []jatah.Rate{jatah.PerMinute(300), jatah.PerHour(1000)}},
@@ -130,7 +132,7 @@ func TestALargeQuotaWithASmallBurstStaysLocal(t *testing.T) {
 
 // Only a customer's first request at a replica waits, for the owner to accept that quota.
 func TestAQuotaForEachCustomerStaysLocal(t *testing.T) {
-	skipIfSmallUnlessRace(t)
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	const customers, cost = 300, 60
 	quotaFleet{limits: []jatah.Limit{calendarDay("api", 1000)}, instances: 2}.run(t, func(t *testing.T, f quotaFleet) {

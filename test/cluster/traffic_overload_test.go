@@ -231,6 +231,7 @@ func TestASlowInstanceDelaysNoOther(t *testing.T) {
 
 // Owners that are busy with large batches of new keys deny none of them, whatever the fallback.
 func TestBusyOwnersDenyNobody(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	for _, limit := range scale.Rows(1, "exact", "daily") {
 		t.Run(limit, func(t *testing.T) {

@@ -113,7 +113,7 @@ func TestAnIdleInstanceSendsOnlyWithItsTick(t *testing.T) {
 // An instance skips ticks only while it has no tokens to spend. Each pause ends at another point of its sleep, or of
 // the time in which its sessions expire.
 func TestAnIdleInstanceSleepsButDelaysNoDelta(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	simulate(t, func(t *testing.T) {
 		c := testnode.StartFleet(t, scale.FirstSeed(), 1, 1, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(10_000)}})
 		atServer, _ := c.Nodes()[0].Lookup("api")

@@ -8,10 +8,12 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestAFallbackThatDeniesOutlastsAShortPauseOfTheOwner(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	for _, limit := range []jatah.Limit{
 		{Name: "api", Rate: jatah.PerDay(1000), Mode: jatah.Strict, Fallback: jatah.FallbackDeny},

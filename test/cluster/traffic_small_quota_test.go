@@ -17,6 +17,7 @@ var freeTier = []jatah.Limit{calendarDay("free", 100)}
 
 // A caller with one request in flight is told each number once, and gets exactly its quota.
 func TestASmallQuotaCountsDown(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	quarterHour := jatah.Limit{Name: "free", Rate: jatah.Per(100, 15*time.Minute)}
 	for _, limit := range scale.Rows(1, calendarDay("free", 500), quarterHour, calendarDay("free", 50)) {
@@ -35,6 +36,7 @@ func TestASmallQuotaCountsDown(t *testing.T) {
 }
 
 func TestAJobThatExitsKeepsTheUsageOfASmallQuota(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	quotaFleet{limits: freeTier, instances: 2}.run(t, func(t *testing.T, f quotaFleet) {
 		const calls, job, other = 20, 0, 1
@@ -107,6 +109,7 @@ func TestAFreeTierLeavesALargeQuotaLocal(t *testing.T) {
 
 // The customer has fewer tokens left under the new quota than the allowances of that quota add up to.
 func TestASmallRaiseOfASpentQuotaIsExact(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	for _, algorithm := range scale.Rows(1, jatah.FixedWindow, jatah.TokenBucket, jatah.SlidingWindow) {
 		limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(500), Algorithm: algorithm}}

@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/limittest"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -55,6 +56,7 @@ func TestReserveWithAShortDelayDeniesNoQuietKey(t *testing.T) {
 }
 
 func TestReserveWithoutDelayIsAsLocalAsTake(t *testing.T) {
+	scale.SkipIfQuick(t)
 	for name, limits := range map[string][]jatah.Limit{
 		"allowance": {{Name: "api", Rate: jatah.PerSecond(1000)}},
 		"grant":     {{Name: "api", Rate: jatah.PerSecond(400), Burst: 8}},
@@ -91,6 +93,7 @@ func awayFromTheOwner(t *testing.T, limit jatah.Limit,
 }
 
 func TestReserveDeniesAFloodLocallyAndGivesItTheRate(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	queue := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Algorithm: jatah.LeakyBucket, Queue: 4}
 	for atOnce, limit := range map[int]jatah.Limit{25: tenASecond, 5: queue} {
@@ -152,6 +155,7 @@ func TestARefundEndsTheCachedDenialOfReserve(t *testing.T) {
 }
 
 func TestReserveServesAUserWithinTheLimitAtAnIsolatedNode(t *testing.T) {
+	scale.SkipIfQuick(t)
 	t.Parallel()
 	awayFromTheOwner(t, tenASecond, func(t *testing.T, c *testnode.Cluster, l *jatah.Limiter, key string) {
 		c.Isolate(2)

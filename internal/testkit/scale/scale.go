@@ -62,7 +62,7 @@ func SkipIfShort(t testing.TB) {
 }
 
 // SkipIfSmall skips a test at the default scale. It is for tests without a small size, such as filling a bound,
-// and for scenarios that take half a second or more.
+// and for scenarios that take a tenth of a second or more.
 // A test that must kill a mutant may use it too, because the mutants run their tests at scale 2.
 func SkipIfSmall(t testing.TB) {
 	t.Helper()
@@ -82,8 +82,8 @@ func Quick[T any](small, full T) T {
 	return Pick(small, full)
 }
 
-// SkipIfQuick skips a test only in a plain "go test". It is for scenarios that take a tenth of a second or more. Unlike
-// with [SkipIfSmall], the gate also runs them under the race detector.
+// SkipIfQuick skips a test only in a plain "go test". Unlike with [SkipIfSmall], the gate also runs it under the race
+// detector.
 func SkipIfQuick(t testing.TB) {
 	t.Helper()
 	if Quick(true, false) {
