@@ -1,12 +1,16 @@
 package proctest
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 )
+
+var building sync.Mutex
 
 // BuildCommit builds programs of an earlier commit of the repository at root, and returns the directory that has them.
 func BuildCommit(t *testing.T, root, commit string, programs ...string) (dir string) {
@@ -16,7 +20,14 @@ func BuildCommit(t *testing.T, root, commit string, programs ...string) (dir str
 	if !hasCommit && os.Getenv("GITHUB_ACTIONS") == "" {
 		t.Skipf("needs git, and a clone whose history has the commit %s", commit)
 	}
-	source, dir := t.TempDir(), t.TempDir()
+	// Go reuses a compiled package only for the same path, so all builds of a commit in this process take turns at one.
+	building.Lock()
+	defer building.Unlock()
+	source, dir := filepath.Join(os.TempDir(), fmt.Sprintf("jatah-%d-%s", os.Getpid(), commit)), t.TempDir()
+	if err := os.Mkdir(source, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = os.RemoveAll(source) }()
 	run := func(in, name string, args ...string) {
 		cmd := exec.CommandContext(t.Context(), name, args...)
 		cmd.Dir = in
