@@ -132,7 +132,7 @@ func forRandomRules(t *testing.T, test func(*testing.T, ruleMaker, *jatah.Node))
 	n := testnode.Start(t, testnode.Config{})
 	enforced := testnode.Limit(t, n, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1e9)})
 	dry := testnode.Limit(t, n, jatah.Limit{Name: "dry", Rate: jatah.PerSecond(1e9)})
-	scale.Seeds(t, scale.Quick(15, 100), func(t *testing.T, seed uint64) {
+	scale.Seeds(t, scale.Quick(5, 100), func(t *testing.T, seed uint64) {
 		test(t, ruleMaker{rand.New(rand.NewPCG(seed, 0)), enforced, dry}, n)
 	})
 }

@@ -16,6 +16,7 @@ import (
 
 // New gives no warning under a slow quota, so the soft limit must hold, whether the owner decides or posts the balance.
 func TestAClusterSeesTheSoftLimitOfASlowQuota(t *testing.T) {
+	scale.SkipIfQuick(t)
 	limits := []jatah.Limit{
 		{Name: "small", Rate: jatah.PerDay(100)},
 		{Name: "hybrid", Rate: jatah.PerDay(100), Mode: jatah.Hybrid},

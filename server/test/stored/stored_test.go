@@ -23,6 +23,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/internal/config"
 )
@@ -224,6 +225,9 @@ func TestEveryEarlierFileOpensWhole(t *testing.T) {
 	}
 	for _, e := range slices.DeleteFunc(entries, func(e os.DirEntry) bool { return !e.IsDir() }) {
 		t.Run(e.Name(), func(t *testing.T) {
+			if !slices.Contains([]string{"v2", "v3", "v4", "v5", "v5-e966ea03-cluster"}, e.Name()) {
+				scale.SkipIfSmall(t) // those cover each format, and a cluster
+			}
 			t.Parallel()
 			withFixture(t, e.Name(), func(f *fixture) {
 				check := func(nodes []*jatah.Node) {
@@ -281,7 +285,8 @@ func TestFilesThatAReleaseHasPassedOverAreFound(t *testing.T) {
 
 // The documented backup: the files of all nodes go into the directory of one new node.
 func TestABackupRestoresIntoAClusterWithOtherNamesAndAnotherSize(t *testing.T) {
-	for _, names := range [][]string{{"a"}, {"a", "b"}, {"a", "b", "c", "d", "e"}, {"n2"}, {"n2", "b"}} {
+	sizes := [][]string{{"a", "b"}, {"a"}, {"a", "b", "c", "d", "e"}, {"n2"}, {"n2", "b"}}
+	for _, names := range scale.Rows(1, sizes...) {
 		withFixture(t, "v5-cluster", func(f *fixture) {
 			backup := f.TempDir()
 			f.run(f.want.Nodes, func([]*jatah.Node) { // the copy is made while the nodes run
