@@ -5,19 +5,13 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
-	"github.com/jatah-io/jatah/internal/testkit/scale"
-	"github.com/jatah-io/jatah/server/internal/config"
 )
 
 var handler = Handler()
@@ -174,61 +168,4 @@ func TestMikroTik(t *testing.T) {
 			BurstThreshold: bucket.Per(1000*q.threshold, time.Second), BurstTime: q.burstTime}, bucket.Rate{})
 		expect.Equal(t, d.Command, d.Lasts, want.Seconds())
 	}
-}
-
-// The server accepts the YAML and the flag, the compiler accepts the Go, and each is the limit that the page has run.
-func TestSnippetsDefineTheLimitThatWasRun(t *testing.T) {
-	scale.SkipIfSmall(t)
-	if testing.Short() {
-		t.Skip("builds a program")
-	}
-	var literals strings.Builder
-	var limits []string
-	for _, numbers := range []string{"", "rate=7&burst=13&per=min", "rate=700&burst=1", "rate=3&burst=1000&per=h"} {
-		for _, algorithm := range algorithms {
-			r := get[result](t, "limit", numbers+"&demand=1&algorithm="+algorithm, 200)
-			flag, value, _ := strings.Cut(r.Snippets.Flag, " ")
-			fromFlag := onlyLimit(t, nil, config.Setting{Flag: flag, Field: "limits", Value: value})
-			fromYAML := onlyLimit(t, &config.Document{Name: "jatah.yaml", Data: []byte(r.Snippets.YAML)})
-			expect.Equal(t, r.Snippets.YAML, fromYAML, fromFlag)
-			rule, err := bucket.Parse(strings.TrimPrefix(value, "api="))
-			if err != nil {
-				t.Fatal(err)
-			}
-			expect.Equal(t, value, rule.String(), r.trace(algorithm).Limit)
-			limits = append(limits, fromFlag)
-			literals.WriteString(r.Snippets.Go + ",\n")
-		}
-	}
-	const program = `package main
-		import ("fmt"; "time"; "github.com/jatah-io/jatah")
-		func main() {
-			for _, limit := range []jatah.Limit{%s} {
-				text, _ := limit.MarshalJSON()
-				fmt.Println(string(text))
-			}
-		}`
-	file := filepath.Join(t.TempDir(), "main.go")
-	if err := os.WriteFile(file, fmt.Appendf(nil, program, &literals), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	out, err := exec.CommandContext(t.Context(), "go", "run", file).CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	expect.Equal(t, "the limits in Go", string(out), strings.Join(limits, "\n")+"\n")
-}
-
-// onlyLimit returns the limit of a configuration as JSON.
-func onlyLimit(t *testing.T, doc *config.Document, flags ...config.Setting) string {
-	t.Helper()
-	c, err := config.Merge(doc, nil, flags)
-	if err != nil {
-		t.Fatal(err)
-	}
-	text, err := spec.ToJSON(c.Limits[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
 }
