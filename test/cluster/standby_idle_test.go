@@ -102,6 +102,9 @@ func TestSleepingStandbysDelayNoFailover(t *testing.T) {
 		"an owner's host vanishes":   {anOwner, (*podService).killHosts, 1200 * ms},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if c.within < sec {
+				testnode.NeedUDP(t, "a refused connection must prove the crash")
+			}
 			inService(t, func(s *podService) {
 				s.startAsleep()
 				time.Sleep(time.Duration(s.Random.IntN(int(1200 * ms))))

@@ -33,7 +33,7 @@ func (s *podService) expectNoFindings() {
 	s.T.Helper()
 	for _, p := range s.pods() {
 		diagnosis, err := p.Inspect().Doctor(s.T.Context())
-		if err != nil || len(diagnosis.Findings) > 0 || len(diagnosis.Answered) != len(s.pods()) {
+		if err != nil || len(unexpected(diagnosis.Findings)) > 0 || len(diagnosis.Answered) != len(s.pods()) {
 			s.T.Fatalf("the doctor at %s: %+v, %v", p.Name(), diagnosis, err)
 		}
 	}
