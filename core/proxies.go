@@ -17,11 +17,11 @@ type Proxies struct {
 }
 
 // Proxies returns the node's current proxies.
-func (n *Node) Proxies() Proxies { return *n.proxies.Load() }
+func (n *Node) Proxies() Proxies { return n.proxies.Load().(Proxies) }
 
 // SetProxies replaces the proxies, for the rule sets that are built afterwards. A rule set that is in use keeps its
 // proxies, so a reload of the server changes the rules and their proxies in one step.
-func (n *Node) SetProxies(p Proxies) { n.proxies.Store(&p) }
+func (n *Node) SetProxies(p Proxies) { n.proxies.Store(p) }
 
 // ClientResolver returns a resolver for TrustedProxies, ClientHeader and IPv6Prefix, which warns to log.
 func (c Config) ClientResolver(log *slog.Logger) (*clientip.Resolver, error) {

@@ -31,14 +31,14 @@ const maxCached = 1024
 
 // Cache holds a value for each definition. The zero value is ready and safe for concurrent use.
 type Cache[T any] struct {
-	all sync.Map // of *hybrid.KeyLimit to *T
+	all sync.Map // of *hybrid.KeyLimit to T
 	n   atomic.Int64
 }
 
 // Of returns the cached value for a definition. It calls build on a miss.
-func (c *Cache[T]) Of(l *hybrid.KeyLimit, build func(*hybrid.KeyLimit) *T) *T {
+func (c *Cache[T]) Of(l *hybrid.KeyLimit, build func(*hybrid.KeyLimit) T) T {
 	if x, ok := c.all.Load(l); ok {
-		return x.(*T)
+		return x.(T)
 	}
 	// The cache never learns that a definition was replaced, so it drops everything when it is full.
 	if c.n.Add(1) > maxCached {
