@@ -10,30 +10,35 @@ import (
 	"math/bits"
 	"math/rand/v2"
 	"sync/atomic"
+	"unsafe"
 )
 
 // Index is a hash table with open addressing. The zero value is empty. It must not be copied. Get, Empty, Len and Add
 // are safe to call at any time; calls of all other methods must be serialized.
-type Index[T any] struct {
-	table atomic.Pointer[table[T]] // nil while the index is empty
+type Index[T any] struct{ untyped untyped }
+
+// untyped does the work of an Index, which only converts the pointers, as atomic.Pointer does. Go compiles the methods
+// of a generic type again in each package that can reach it: see package lazymap.
+type untyped struct {
+	table atomic.Pointer[table] // nil while the index is empty
 }
 
 // table has a fixed size. An index grows or shrinks by replacing it.
-type table[T any] struct {
-	slots []slot[T] // a power of two, at most two thirds of them used
-	shift int       // 64 - log2(len(slots))
+type table struct {
+	slots []slot // a power of two, at most two thirds of them used
+	shift int    // 64 - log2(len(slots))
 
 	live     atomic.Int64 // values
 	used     atomic.Int64 // slots with a hash; more after a failed Add
 	replaced atomic.Bool  // rebuild may have passed any slot already
 }
 
-func (t *table[T]) fits(used int64) bool { return 3*used <= 2*int64(len(t.slots)) }
+func (t *table) fits(used int64) bool { return 3*used <= 2*int64(len(t.slots)) }
 
 // slot is never reused for another hash, so a reader cannot get the value of the wrong one.
-type slot[T any] struct {
-	hash  atomic.Uint64 // see stored; 0: the slot is free
-	value atomic.Pointer[T]
+type slot struct {
+	hash  atomic.Uint64  // see stored; 0: the slot is free
+	value unsafe.Pointer // used only atomically
 }
 
 // secret randomizes the slot of a hash, so that an attacker cannot choose keys that collide.
@@ -48,7 +53,7 @@ func stored(hash uint64) uint64 {
 }
 
 // find returns the slot of a hash, or the free slot where it would be inserted.
-func (t *table[T]) find(hash uint64) (s *slot[T], found bool) {
+func (t *table) find(hash uint64) (s *slot, found bool) {
 	hash = stored(hash)
 	for i := hash * secret >> (t.shift & 63); ; i++ {
 		s = &t.slots[i&uint64(len(t.slots)-1)]
@@ -59,20 +64,24 @@ func (t *table[T]) find(hash uint64) (s *slot[T], found bool) {
 }
 
 // Get returns the value of a hash, or nil. It may return a value that is being replaced or deleted.
-func (x *Index[T]) Get(hash uint64) *T {
+func (x *Index[T]) Get(hash uint64) *T { return (*T)(x.untyped.get(hash)) }
+
+func (x *untyped) get(hash uint64) unsafe.Pointer {
 	if t := x.table.Load(); t != nil {
 		if s, found := t.find(hash); found {
-			return s.value.Load()
+			return atomic.LoadPointer(&s.value)
 		}
 	}
 	return nil
 }
 
 // Empty reports whether the index has no values.
-func (x *Index[T]) Empty() bool { return x.table.Load() == nil }
+func (x *Index[T]) Empty() bool { return x.untyped.table.Load() == nil }
 
 // Len returns the number of values.
-func (x *Index[T]) Len() int {
+func (x *Index[T]) Len() int { return x.untyped.len() }
+
+func (x *untyped) len() int {
 	if t := x.table.Load(); t != nil {
 		return int(t.live.Load())
 	}
@@ -83,7 +92,9 @@ func (x *Index[T]) Len() int {
 //
 // After a race with a method that replaces the table, Add returns false although v may be in the index. Only a
 // serialized Get can tell.
-func (x *Index[T]) Add(hash uint64, v *T) bool {
+func (x *Index[T]) Add(hash uint64, v *T) bool { return x.untyped.add(hash, unsafe.Pointer(v)) }
+
+func (x *untyped) add(hash uint64, v unsafe.Pointer) bool {
 	t := x.table.Load()
 	for t != nil {
 		s, found := t.find(hash)
@@ -92,7 +103,7 @@ func (x *Index[T]) Add(hash uint64, v *T) bool {
 		}
 		if found || s.hash.CompareAndSwap(0, stored(hash)) {
 			t.live.Add(1) // first, or a Delete could make the count negative
-			if !s.value.CompareAndSwap(nil, v) {
+			if !atomic.CompareAndSwapPointer(&s.value, nil, v) {
 				t.live.Add(-1)
 				return false
 			}
@@ -104,56 +115,66 @@ func (x *Index[T]) Add(hash uint64, v *T) bool {
 }
 
 // MakeRoom lets the next Add succeed.
-func (x *Index[T]) MakeRoom() {
+func (x *Index[T]) MakeRoom() { x.untyped.makeRoom() }
+
+func (x *untyped) makeRoom() {
 	if t := x.table.Load(); t == nil || !t.fits(t.used.Load()+1) {
 		x.rebuild(true)
 	}
 }
 
 // Put sets the value of a hash. v must not be nil. It must not run at the same time as Add.
-func (x *Index[T]) Put(hash uint64, v *T) {
-	if x.MakeRoom(); !x.Add(hash, v) {
+func (x *Index[T]) Put(hash uint64, v *T) { x.untyped.put(hash, unsafe.Pointer(v)) }
+
+func (x *untyped) put(hash uint64, v unsafe.Pointer) {
+	if x.makeRoom(); !x.add(hash, v) {
 		s, _ := x.table.Load().find(hash)
-		s.value.Store(v)
+		atomic.StorePointer(&s.value, v)
 	}
 }
 
 // Delete removes the value of a hash.
-func (x *Index[T]) Delete(hash uint64) {
-	if x.Get(hash) == nil {
+func (x *Index[T]) Delete(hash uint64) { x.untyped.delete(hash) }
+
+func (x *untyped) delete(hash uint64) {
+	if x.get(hash) == nil {
 		return
 	}
 	t := x.table.Load()
 	s, _ := t.find(hash)
-	s.value.Store(nil)
+	atomic.StorePointer(&s.value, nil)
 	if 8*t.live.Add(-1) < int64(len(t.slots)) {
 		x.rebuild(false)
 	}
 }
 
 // Clear removes all values. It must not run at the same time as Add.
-func (x *Index[T]) Clear() { x.table.Store(nil) }
+func (x *Index[T]) Clear() { x.untyped.table.Store(nil) }
 
 // All yields the values in no particular order. The loop body may replace or delete the current one.
 func (x *Index[T]) All(yield func(*T) bool) {
-	x.Entries(func(_ uint64, v *T) bool { return yield(v) })
+	x.untyped.entries(func(_ uint64, v unsafe.Pointer) bool { return yield((*T)(v)) })
 }
 
 // Entries is like All, but yields the hashes too.
 func (x *Index[T]) Entries(yield func(uint64, *T) bool) {
+	x.untyped.entries(func(hash uint64, v unsafe.Pointer) bool { return yield(hash, (*T)(v)) })
+}
+
+func (x *untyped) entries(yield func(uint64, unsafe.Pointer) bool) {
 	t := x.table.Load()
 	if t == nil {
 		return
 	}
 	for i := range t.slots {
-		if v := t.slots[i].value.Load(); v != nil && !yield(t.slots[i].hash.Load(), v) {
+		if v := atomic.LoadPointer(&t.slots[i].value); v != nil && !yield(t.slots[i].hash.Load(), v) {
 			return
 		}
 	}
 }
 
 // rebuild moves the values to a table that is at most half full. An empty one is made only if needed is set.
-func (x *Index[T]) rebuild(needed bool) {
+func (x *untyped) rebuild(needed bool) {
 	if old := x.table.Load(); old != nil {
 		//jatah:mutant rebuild-announces-itself-first
 		old.replaced.Store(true)
@@ -161,21 +182,21 @@ func (x *Index[T]) rebuild(needed bool) {
 	// Collect the values before sizing the table, because concurrent calls of Add may still raise their number.
 	type entry struct {
 		hash  uint64
-		value *T
+		value unsafe.Pointer
 	}
-	entries := make([]entry, 0, x.Len())
-	for hash, v := range x.Entries {
+	entries := make([]entry, 0, x.len())
+	for hash, v := range x.entries {
 		entries = append(entries, entry{hash, v})
 	}
 	if len(entries) == 0 && !needed {
-		x.Clear()
+		x.table.Store(nil)
 		return
 	}
 	size := max(2, 1+bits.Len(uint(len(entries))))
-	next := &table[T]{slots: make([]slot[T], 1<<size), shift: 64 - size}
+	next := &table{slots: make([]slot, 1<<size), shift: 64 - size}
 	for _, e := range entries {
 		s, _ := next.find(e.hash)
-		s.value.Store(e.value)
+		atomic.StorePointer(&s.value, e.value)
 		s.hash.Store(e.hash)
 	}
 	next.live.Store(int64(len(entries)))

@@ -118,7 +118,7 @@ func TestAnAddThatARebuildMissesFails(t *testing.T) {
 	var rebuilder sync.WaitGroup
 	rebuilder.Go(func() {
 		for ; !done.Load(); rebuilds.Add(1) {
-			x.rebuild(true)
+			x.untyped.rebuild(true)
 		}
 	})
 	var added []uint64
