@@ -73,6 +73,7 @@ type load struct {
 
 	decisions    atomic.Int64
 	lastFallback atomic.Int64 // when a decision was last made by a fallback, in time since begin
+	denied       deniedKeys
 
 	mu      sync.Mutex
 	flashes []*track
@@ -204,6 +205,7 @@ func (l *load) takeAll(ctx context.Context, a, b *track, n *node) {
 
 func (l *load) decided(t *track, n *node, sent, done time.Duration, d client.Decision) {
 	l.decisions.Add(1)
+	l.denied.note(t.rule.name, client.Key{t.key}, d)
 	t.add(n, sent, done, d)
 	byFallback := d.Source != "local" && d.Source != "owner"
 	if byFallback && t.rule.mode != "split" {

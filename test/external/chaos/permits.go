@@ -41,6 +41,7 @@ func (l *load) holdOne(ctx context.Context, n *node) bool {
 		return false
 	}
 	l.decisions.Add(1)
+	l.denied.note(permits, client.Key{permitKey}, d)
 	if !d.OK {
 		return false
 	}

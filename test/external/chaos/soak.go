@@ -34,10 +34,13 @@ const (
 // batch that is under way.
 const mostWrong = 0.01
 
-// reading has the metrics of one process before a deployment, and its liveHeap.
+// reading has the metrics of one process before a deployment, and the two values below.
 type reading map[string]float64
 
-const liveHeap = "HeapAlloc"
+const (
+	liveHeap   = "HeapAlloc"
+	keysDenied = "denied keys" // so far, by any node
+)
 
 // resources must level off in each process that a soak leaves running.
 var resources = []struct {
@@ -69,11 +72,15 @@ func (r *run) soak(ctx context.Context) error {
 			return err
 		}
 		samples := r.sampleUntil(ctx, r.started+r.o.Soak*time.Duration(number)/deployments)
-		for _, n := range r.survivors() {
+		err := each(r.survivors(), func(n *node) error {
 			measure := func() error { return r.measure(ctx, n, number, samples[n.index]) }
 			if err := r.c.await(ctx, recoverTime, measure); err != nil {
 				return fmt.Errorf("measuring %s: %w", n.name, err)
 			}
+			return nil
+		})
+		if err != nil {
+			return err
 		}
 	}
 	return nil
@@ -130,11 +137,13 @@ func (r *run) measure(ctx context.Context, n *node, deployment int, samples []re
 		return err
 	}
 	values[mResident] = median(append(samples, values), mResident)
-	var profile []byte
-	for range 2 { // the contents of a sync.Pool survive one collection
-		if profile, err = r.heapProfile(ctx, n); err != nil {
-			return err
-		}
+	// The contents of a sync.Pool survive one collection. Any profile makes the first, and this one is small.
+	if _, err := r.profile(ctx, n, "threadcreate"); err != nil {
+		return err
+	}
+	profile, err := r.profile(ctx, n, "heap")
+	if err != nil {
+		return err
 	}
 	var live float64
 	_, rest, _ := strings.Cut(string(profile), "# "+liveHeap+" = ")
@@ -142,23 +151,26 @@ func (r *run) measure(ctx context.Context, n *node, deployment int, samples []re
 		return fmt.Errorf("no %s in the heap profile: %w", liveHeap, err)
 	}
 	values[liveHeap] = live
+	values[keysDenied] = float64(r.load.denied.count())
 	if err := os.WriteFile(filepath.Join(n.dir, fmt.Sprintf("heap-%02d", deployment)), profile, 0o644); err != nil {
 		return err
 	}
 	r.readings[n.index] = append(r.readings[n.index], values)
-	r.o.Log("%7.1f s  %s: live heap %.2f MiB, resident %.1f MiB, goroutines %.0f, files %.0f, hot keys %.0f, records %.0f",
+	r.o.Log("%7.1f s  %s: live heap %.2f MiB, resident %.1f MiB, goroutines %.0f, files %.0f, hot keys %.0f, "+
+		"records %.0f, denial history %.0f KiB, denied keys %.0f",
 		r.load.now().Seconds(), n.name, live/(1<<20), values[mResident]/(1<<20), values[mRoutines], values[mFiles],
-		values[mBusy], values[mRecords])
+		values[mBusy], values[mRecords], values[mHistory]/(1<<10), values[keysDenied])
 	return nil
 }
 
-// heapProfile makes a node collect its garbage, and returns its heap profile as text.
-func (r *run) heapProfile(ctx context.Context, n *node) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.http+"/debug/pprof/heap?gc=1&debug=1", nil)
+// profile makes a node collect its garbage, and returns one of its profiles as text.
+func (r *run) profile(ctx context.Context, n *node, name string) ([]byte, error) {
+	url := "http://" + n.http + "/debug/pprof/" + name + "?gc=1&debug=1"
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, err
 	}
-	patient := http.Client{Transport: r.c.web, Timeout: changeTime}
+	patient := http.Client{Transport: r.c.web, Timeout: recoverTime}
 	resp, err := patient.Do(req)
 	if err != nil {
 		return nil, err
@@ -203,10 +215,17 @@ func (r *run) checkFlat() {
 			r.brokenf("%s has %d readings, and a verdict on growth needs %d", name, len(readings), deployments)
 			continue
 		}
+		r.checkHistoryBound(name, readings)
+		first, last := readings[warmUp:warmUp+compared], readings[deployments-compared:]
 		for _, m := range resources {
-			before := median(readings[warmUp:warmUp+compared], m.metric) / m.unit
-			after := median(readings[deployments-compared:], m.metric) / m.unit
-			fmt.Printf("%s, %s: %.1f after the warm-up, %.1f in the end\n", name, m.name, before, after)
+			before, after := median(first, m.metric)/m.unit, median(last, m.metric)/m.unit
+			fmt.Printf("%s, %s: %.2f after the warm-up, %.2f in the end\n", name, m.name, before, after)
+			// Resident memory gets no such credit. A table can grow into pages that garbage had taken before.
+			if m.metric == liveHeap {
+				history := historyGrowth(first, last) / m.unit
+				fmt.Printf("%s, %s: the denial history accounts for %.2f of the growth\n", name, m.name, history)
+				after -= history
+			}
 			if after-before > max(flat*before, m.noise) {
 				r.brokenf("%s: %s grew by %s", name, m.name, percent(after/before-1))
 			}

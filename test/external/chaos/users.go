@@ -260,6 +260,7 @@ func (r *run) record(ctx context.Context, u *user, c call, d client.Decision) {
 	default:
 		r.load.decisions.Add(1)
 	}
+	r.load.denied.note(u.request.Limit, u.request.Key, d)
 	d.Cost = u.request.Cost
 	u.answers = append(u.answers, answer{c.span, d, n.index, u.request.Plan != ""})
 }

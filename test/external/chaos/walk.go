@@ -75,8 +75,10 @@ func (w *walk) batch(ctx context.Context, first, count int) {
 	}
 	n := ready[rand.IntN(len(ready))]
 	var requests []client.Request
+	var limits []string // of the requests
 	add := func(limit string, key client.Key) {
 		requests = append(requests, client.Request{Limiter: n.client.Limiter(limit), Key: key, Cost: 1})
+		limits = append(limits, limit)
 	}
 	for i := range count {
 		add(keptLimit, walkKey(first+i))
@@ -94,6 +96,7 @@ func (w *walk) batch(ctx context.Context, first, count int) {
 		add(shortLimit, key)
 	}
 	for i, r := range n.client.Batch(ctx, requests) {
+		w.load.denied.note(limits[i], requests[i].Key, r)
 		switch {
 		case r.Err != nil:
 			w.load.failed(ctx, n, false, r.Err)

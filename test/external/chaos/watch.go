@@ -27,6 +27,8 @@ const (
 	mRejected = `jatah_config_reloads_total{result="rejected"}`
 	mBusy     = `jatah_table_entries{kind="tracked"}`
 	mRecords  = `jatah_table_entries{kind="owned"}`
+	mHistory  = `jatah_memory_bytes{part="denials"}`
+	mBudget   = "jatah_memory_limit_bytes"
 )
 
 // watch reads the metrics of all nodes from time to time. Safe for concurrent use.
@@ -127,7 +129,8 @@ func (w *watch) read(ctx context.Context, n *node) (map[string]float64, error) {
 }
 
 func kept(name string) bool {
-	return slices.Contains([]string{mResident, mRoutines, mFiles, mPauses, mRejected, mBusy, mRecords}, name)
+	all := []string{mResident, mRoutines, mFiles, mPauses, mRejected, mBusy, mRecords, mHistory, mBudget}
+	return slices.Contains(all, name)
 }
 
 // cutLast splits a line of metrics at its last space.
