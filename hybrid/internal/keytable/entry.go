@@ -3,6 +3,7 @@ package keytable
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 	"unsafe"
 
 	"github.com/jatah-io/jatah/internal/lib/clock"
@@ -100,54 +101,36 @@ func (e entry) kind() uint32 {
 	return e.word() >> kindShift & maxShortKind
 }
 
-// dataAt returns the offset of the data.
-func (e entry) dataAt() int {
+// size returns the bytes of the entry, with its slack.
+func (e entry) size() int {
 	if e.is(long) {
-		return longHeader + int(le.Uint16(e[atKeyLen:]))
+		h := (*[longHeader]byte)(e)
+		return longHeader + int(le.Uint16(h[atKeyLen:])) + int(le.Uint32(h[atDataLen:])) + int(le.Uint16(h[atSlack:]))
 	}
-	return shortHeader + int(e.word()>>keyLenShift)
+	word := e.word()
+	return shortHeader + int(word>>keyLenShift+word>>capacityShift&maxShortData)
 }
 
-func (e entry) dataLen() int {
-	if e.is(long) {
-		return int(le.Uint32(e[atDataLen:]))
+// parts returns the key and the data, whose capacity includes the slack.
+func (e entry) parts() (key string, data []byte) {
+	if word := e.word(); word&long == 0 {
+		at := shortHeader + word>>keyLenShift
+		return text(e[shortHeader:at]), e[at : at+word>>dataLenShift&maxShortData : at+word>>capacityShift&maxShortData]
 	}
-	return int(e.word() >> dataLenShift & maxShortData)
+	at := longHeader + int(le.Uint16(e[atKeyLen:]))
+	return text(e[longHeader : at-meterSize(e.meter())]), e[at : at+int(le.Uint32(e[atDataLen:])) : e.size()]
 }
 
-// capacity returns the bytes of the data and the slack.
-func (e entry) capacity() int {
-	if e.is(long) {
-		return int(le.Uint32(e[atDataLen:])) + int(le.Uint16(e[atSlack:]))
-	}
-	return int(e.word() >> capacityShift & maxShortData)
-}
-
-func (e entry) size() int { return e.dataAt() + e.capacity() }
-
-func (e entry) key() string {
-	start, end := shortHeader, e.dataAt()
-	if e.is(long) {
-		start, end = longHeader, end-meterSize(e.meter())
-	}
-	return text(e[start:end])
-}
-
-// meter returns the meter of an entry with the flag ownMeter, or "". Its bytes never change, so the caller may keep it.
+// meter returns the meter of an entry with a long header, or "". Its bytes never change, so the caller may keep it.
 func (e entry) meter() string {
-	if !e.is(long | ownMeter) {
+	if !e.is(ownMeter) {
 		return ""
 	}
-	end := e.dataAt() - 2
+	end := longHeader + int(le.Uint16(e[atKeyLen:])) - 2
 	return text(e[end-int(le.Uint16(e[end:])) : end])
 }
 
 func text(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
-
-func (e entry) data() []byte {
-	n := e.dataLen()
-	return e[e.dataAt():][:n:n]
-}
 
 func (e entry) setWord(word uint32)         { le.PutUint32(e.header()[atWord:], word) }
 func (e entry) setUpdated(at clock.Instant) { le.PutUint64(e.header()[atUpdated:], uint64(at)) }
@@ -161,8 +144,7 @@ func (e entry) setKind(kind uint32) {
 	e.setWord(e.word()&^(e.kind()<<shift) | kind<<shift)
 }
 
-// is reports whether the entry has all of the flags.
-func (e entry) is(flags byte) bool { return e[atWord]&flags == flags }
+func (e entry) is(flag byte) bool { return e[atWord]&flag != 0 }
 
 func (e entry) mark(flag byte, on bool) {
 	e[atWord] &^= flag
@@ -171,14 +153,15 @@ func (e entry) mark(flag byte, on bool) {
 	}
 }
 
-// init writes the key of a new entry and its own meter, if any. The rest of the slice becomes its data.
-func (e entry) init(header int, kind uint32, key, meter string) {
+// init writes the key of a new entry and its own meter, if any. It returns the rest of the slice, which is the data.
+func (e entry) init(header int, kind uint32, key, meter string) (data []byte) {
 	n := len(key) + meterSize(meter)
-	capacity := uint32(len(e) - header - n)
+	data = slices.Clip(e[header+n:])
+	capacity := uint32(len(data))
 	copy(e[header:], key)
 	if header == shortHeader {
 		e.setWord(kind<<kindShift | capacity<<dataLenShift | capacity<<capacityShift | uint32(n)<<keyLenShift)
-		return
+		return data
 	}
 	e.setWord(long | kind<<longKindShift)
 	le.PutUint16(e[atKeyLen:], uint16(n))
@@ -188,11 +171,12 @@ func (e entry) init(header int, kind uint32, key, meter string) {
 		copy(e[header+len(key):], meter)
 		le.PutUint16(e[header+n-2:], uint16(len(meter)))
 	}
+	return data
 }
 
-// resize sets the length of the data. It returns false if n bytes do not fit, or would waste too much space.
-func (e entry) resize(n int) bool {
-	switch slack := e.capacity() - n; {
+// resize sets the length of the data. It returns false if n bytes exceed its capacity, or would waste too much of it.
+func (e entry) resize(n, capacity int) bool {
+	switch slack := capacity - n; {
 	case slack < 0 || slack > min(128+n, math.MaxUint16):
 		return false
 	case e.is(long):
@@ -207,3 +191,23 @@ func (e entry) resize(n int) bool {
 // forward stores the location of its copy in an entry of a discarded arena.
 func (e entry) forward(place uint32) { le.PutUint32(e.header()[atUpdated:], place) }
 func (e entry) forwarded() uint32    { return le.Uint32(e.header()[atUpdated:]) }
+
+// A cursor is an entry whose header has been decoded, so that a take decodes it only once.
+type cursor struct {
+	place uint32
+	entry entry
+	data  []byte // as from entry.parts
+	name  *name
+}
+
+func (c *cursor) meter() string {
+	if c.entry.is(long) && c.entry.is(ownMeter) {
+		return c.entry.meter()
+	}
+	return c.name.meter
+}
+
+func (c *cursor) read(key string, r *Record) {
+	r.Table, r.Key, r.Meter, r.Data = c.name.table, key, c.meter(), slices.Clip(c.data)
+	r.Updated, r.Expires = c.entry.updated(), c.entry.expires()
+}

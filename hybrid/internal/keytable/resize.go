@@ -1,12 +1,12 @@
 package keytable
 
-// A growing table may have 1/4 holes and spare slots, or 1/32 if the budget does not allow that.
+// A growing table may have holes of 1/4 of its records, or 1/32 if the budget does not allow that.
 const (
 	generous = 4
 	tight    = 32
 )
 
-// A table below smallTable bytes may have as many again, because otherwise every few keys would cause a rebuild.
+// A table below smallTable bytes may have as much again, because otherwise every few keys would cause a rebuild.
 const smallTable = 8 << 10
 
 // alive reports whether an entry is a record and not a hole.
@@ -19,13 +19,6 @@ func (c *contents) entries(yield func(uint32, entry) bool) {
 			return
 		}
 	}
-}
-
-// allocate appends an entry of a kind to the arena, which must have capacity.
-func (c *contents) allocate(size int, kind uint32) (e entry) {
-	c.last, e = c.push(size)
-	c.count(kind, 1, size)
-	return e
 }
 
 func (c *contents) count(kind uint32, records, bytes int) {
@@ -52,7 +45,7 @@ func (c *contents) hasManyDeadKinds() bool {
 // holes returns the bytes of the entries that are no longer records.
 func (c *contents) holes() int { return c.used - c.liveBytes }
 
-// spare returns n, where the table may have 1/n more room than its records need.
+// spare returns n, where the holes may take 1/n of the bytes of the records.
 func (t *Table) spare() int {
 	switch {
 	case t.budget.Frugal():
@@ -66,7 +59,8 @@ func (t *Table) spare() int {
 // ensureCapacity prepares the table for a new entry of size bytes, and for kindBytes in its dictionary. It returns
 // false if the budget is exhausted.
 func (t *Table) ensureCapacity(size, kindBytes int, force bool) bool {
-	if !t.fits(size) && t.holes() > t.liveBytes/t.spare() || t.hasManyDeadKinds() {
+	hasManyHoles := !t.fits(size) && t.holes() > t.liveBytes/t.spare()
+	if hasManyHoles || t.hasManyDeadKinds() || t.isScattered() && !t.indexFits() { // a compaction renews the index too
 		t.compact()
 	}
 	bytes, slots := 0, len(t.index)
@@ -75,7 +69,7 @@ func (t *Table) ensureCapacity(size, kindBytes int, force bool) bool {
 	}
 	reindexes := !t.indexFits()
 	if reindexes {
-		slots = t.slotsFor(min(t.spare(), generous)) // slots are too small to be worth more rebuilds
+		slots = t.slotsFor()
 	}
 	hasPlaces := len(t.blocks) < maxBlocks/2 // the rest are for forced entries
 	if !force && (!hasPlaces || !t.reserve(kindBytes+bytes+4*(slots-len(t.index)))) {
@@ -116,13 +110,18 @@ func (t *Table) compact() {
 		if !t.fits(size) {
 			t.addBlock(blockFor(size, old.liveBytes-t.liveBytes))
 		}
-		moved := t.allocate(size, kind)
+		place, moved := t.push(size)
+		t.count(kind, 1, size)
 		copy(moved, e)
 		moved.setKind(kind)
-		e.forward(t.last)
+		e.forward(place)
 	}
 	t.changes = old.forwardChanges()
-	t.reindex(t.slotsFor(generous))
+	slots := t.slotsFor()
+	if t.budget.Frugal() { // growth must then be reserved first
+		slots = min(slots, len(old.index))
+	}
+	t.reindex(slots)
 	t.settle()
 }
 

@@ -20,7 +20,8 @@ func (t *Table) Scan(at *Position, most int, f func(table, key string)) (done bo
 			return false
 		}
 		if t.alive(e) {
-			f(t.kinds.name(e.kind()).table, e.key())
+			key, _ := e.parts()
+			f(t.kinds.name(e.kind()).table, key)
 		}
 	}
 	return true
