@@ -51,7 +51,7 @@ func (e *earlierRules) add(r *rule) {
 		e.anywhere = append(e.anywhere, r)
 	}
 	for _, place := range places {
-		e.byNeed.Add(place, r)
+		pathtree.Add(&e.byNeed, place, r)
 		e.crowd[place]++
 	}
 }
@@ -80,7 +80,7 @@ func (e *earlierRules) covering(r *rule) []*rule {
 			t = t.terms[0]
 		}
 		if t.size() > 0 { // the same holds for its values
-			found = e.byNeed.Append(found, t.spot(0))
+			found = pathtree.Append(&e.byNeed, found, t.spot(0))
 		}
 	}
 	found = slices.DeleteFunc(found, func(earlier *rule) bool { return !earlier.covers(r) })

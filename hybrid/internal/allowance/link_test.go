@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/jatah-io/jatah/hybrid/internal/index"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/lib/budget"
@@ -20,7 +21,7 @@ func TestALinkKeepsABoundedNumberOfPolicies(t *testing.T) {
 		policy := &owner.Policy{Limit: "api", Text: fmt.Sprint(i, "/s")}
 		l.addWanted(policy)
 		l.renew(&flight{policies: []*owner.Policy{policy}}, &syncReply{accepted: []bool{true}})
-		most = max(most, l.accepted.Len())
+		most = max(most, index.Len(&l.accepted))
 	}
 	expect.Equal(t, "accepted policies with 32 MiB and two links", most, 4096)
 	expect.Equal(t, "wanted policies", len(l.isWanted), maxWanted)

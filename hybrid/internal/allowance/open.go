@@ -1,6 +1,7 @@
 package allowance
 
 import (
+	"github.com/jatah-io/jatah/hybrid/internal/index"
 	"github.com/jatah-io/jatah/internal/lib/budget"
 	"github.com/jatah-io/jatah/internal/lib/clock"
 )
@@ -22,7 +23,7 @@ func (t *Table) Open(k *Key, n int64, now clock.Instant) *Account {
 	defer t.mu.Unlock()
 	if a != nil {
 		//jatah:mutant overtaken-account-is-dropped
-		if noSweepFindsIt := l.accounts.Get(a.hash) != a || t.routes.Load() != routes; noSweepFindsIt {
+		if noSweepFindsIt := index.Get(&l.accounts, a.hash) != a || t.routes.Load() != routes; noSweepFindsIt {
 			t.drop(a)
 		}
 	}
@@ -41,7 +42,7 @@ func (t *Table) openNew(r *routes, l *link, k *Key, n int64, now clock.Instant) 
 		return l.nodes.Load() == nodes && l.permits(id, k.Hash) && t.mayOpen(r, k, n, now)
 	}
 	needsOwner := l.sessionHalfOver(now) || k.Policy.Slow && !l.readsBoard.Load()
-	if needsOwner || l.accounts.Get(k.Hash) != nil || !permitted() || !t.reserve(k.Name) {
+	if needsOwner || index.Get(&l.accounts, k.Hash) != nil || !permitted() || !t.reserve(k.Name) {
 		return nil, false
 	}
 	a = newAccount(l, k, int(nodes), now)
@@ -50,7 +51,7 @@ func (t *Table) openNew(r *routes, l *link, k *Key, n int64, now clock.Instant) 
 	}
 	a.enterWindow(now)
 	//jatah:mutant opening-checks-after-it-adds
-	if !l.accounts.Add(a.hash, a) || !permitted() {
+	if !index.Add(&l.accounts, a.hash, a) || !permitted() {
 		return a, false
 	}
 	//jatah:mutant opening-sees-new-post
@@ -111,7 +112,7 @@ func (t *Table) mayOpen(r *routes, k *Key, n int64, now clock.Instant) bool {
 // is full, or if another account with the same hash still has unconfirmed usage.
 func (t *Table) account(l *link, k *Key, now clock.Instant) *Account {
 	nodes := int(l.nodes.Load())
-	if old := l.accounts.Get(k.Hash); old != nil {
+	if old := index.Get(&l.accounts, k.Hash); old != nil {
 		if old.policy == k.Policy && old.key == k.Name && old.allowance == k.Policy.Allowance(nodes) {
 			return old
 		}
@@ -126,7 +127,7 @@ func (t *Table) account(l *link, k *Key, now clock.Instant) *Account {
 		return nil
 	}
 	a := newAccount(l, k, nodes, now)
-	if l.accounts.MakeRoom(); !l.accounts.Add(a.hash, a) { // openNew has taken the place, or the room
+	if index.MakeRoom(&l.accounts); !index.Add(&l.accounts, a.hash, a) { // openNew has taken the place, or the room
 		t.drop(a)
 		return t.account(l, k, now)
 	}
@@ -154,7 +155,7 @@ func (t *Table) hasRoomFor(bytes int64) bool {
 	}
 	deltaBytes := bytes
 	for _, l := range t.routes.Load().links {
-		deltaBytes -= int64(l.accounts.Len()) * accountStruct
+		deltaBytes -= int64(index.Len(&l.accounts)) * accountStruct
 	}
 	//jatah:mutant table-grows-only-while-syncs-keep-up
 	//jatah:mutant deltas-fit-into-one-answer
@@ -169,8 +170,8 @@ func (t *Table) drop(a *Account) {
 	a.used.Or(closed)
 	a.flushStats()
 	a.dropped = true
-	if a.link.accounts.Get(a.hash) == a {
-		a.link.accounts.Delete(a.hash)
+	if index.Get(&a.link.accounts, a.hash) == a {
+		index.Delete(&a.link.accounts, a.hash)
 	}
 	t.bytes.Add(-accountSize(a.key))
 	t.cfg.Budget.Add(budget.Escrow, -accountSize(a.key))

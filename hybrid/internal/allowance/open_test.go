@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/env"
+	"github.com/jatah-io/jatah/hybrid/internal/index"
 	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
@@ -53,7 +54,7 @@ func inSession(t *testing.T, maxMemory int64) session {
 	s.accept()
 	s.link.applyNews(&lowbalance.News{Start: 1, Complete: true}, testNow)
 	s.link.readsBoard.Store(true)
-	s.link.accounts.MakeRoom()
+	index.MakeRoom(&s.link.accounts)
 	return s
 }
 
@@ -140,7 +141,7 @@ func TestANewAccountThatWasClosedStaysClosed(t *testing.T) {
 	} {
 		s := inSession(t, 0)
 		a := newAccount(s.link, s.key(1), 3, testNow)
-		s.link.accounts.Add(a.hash, a)
+		index.Add(&s.link.accounts, a.hash, a)
 		event(s.link)
 		expect.Equal(t, "opened after "+name, a.openUnlessClosed(), false)
 	}
@@ -153,13 +154,13 @@ func TestAStalledTakeGivesItsKeyAHigherID(t *testing.T) {
 	var earlier owner.Delta
 	s.interrupt(func() {
 		s.take(1)
-		a := s.link.accounts.Get(1)
+		a := index.Get(&s.link.accounts, 1)
 		earlier = a.delta(testNow)
 		a.confirm(earlier.Total)
 		s.drop(a)
 	})
 	expect.Equal(t, "allowed", s.take(1), true)
-	if later := s.link.accounts.Get(1).delta(testNow); later.Account <= earlier.Account {
+	if later := index.Get(&s.link.accounts, 1).delta(testNow); later.Account <= earlier.Account {
 		t.Errorf("the later delta has the id %d, and the earlier one %d", later.Account, earlier.Account)
 	}
 }
@@ -185,7 +186,7 @@ func TestNoAccountOpensOnceARevocationHasClosedOne(t *testing.T) {
 				s.Open(s.key(hash+1), 1, testNow)
 			}
 			var first *Account // that closeAll reaches
-			for first = range s.link.accounts.All {
+			for first = range index.All(&s.link.accounts) {
 				break
 			}
 			var revoking sync.RWMutex // is locked while the revocation is undone
@@ -217,7 +218,7 @@ func TestNoAccountOpensOnceARevocationHasClosedOne(t *testing.T) {
 
 // restore undoes any revocation, and drops the account of one key.
 func (s session) restore(drop uint64) {
-	if a := s.link.accounts.Get(drop); a != nil {
+	if a := index.Get(&s.link.accounts, drop); a != nil {
 		s.drop(a)
 	}
 	s.stopped = false
@@ -225,7 +226,7 @@ func (s session) restore(drop uint64) {
 	s.link.nodes.Store(3)
 	s.link.low.Clear()
 	s.accept()
-	for a := range s.link.accounts.All {
+	for a := range index.All(&s.link.accounts) {
 		a.used.Store(0)
 	}
 }

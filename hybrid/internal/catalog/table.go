@@ -125,11 +125,11 @@ func (t *overrideTable) mayHave(key string, hash uint64) bool {
 		return false
 	}
 	tree := t.prefixes.Load()
-	return t.keys.Get(hash) != nil || tree != nil && tree.mayMatch(key)
+	return index.Get(&t.keys, hash) != nil || tree != nil && tree.mayMatch(key)
 }
 
 func (t *overrideTable) ofHash(hash uint64) entryList {
-	if list := t.keys.Get(hash); list != nil {
+	if list := index.Get(&t.keys, hash); list != nil {
 		return *list
 	}
 	return nil

@@ -68,10 +68,10 @@ type Table struct {
 
 // Find returns the entry of a key, or nil.
 func (t *Table) Find(key string) *Entry {
-	if t.index.Empty() {
+	if index.Empty(&t.index) {
 		return nil
 	}
-	if e := t.index.Get(hashOf(key)); e != nil && e.Key == key {
+	if e := index.Get(&t.index, hashOf(key)); e != nil && e.Key == key {
 		return e
 	}
 	return nil
@@ -84,9 +84,9 @@ func (c *Cache) Close(t *Table) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t.closed.Store(true)
-	for e := range t.index.All {
+	for e := range index.All(&t.index) {
 		e.closed.Store(true)
-		t.index.Delete(hashOf(e.Key))
+		index.Delete(&t.index, hashOf(e.Key))
 	}
 }
 
@@ -132,7 +132,7 @@ func (c *Cache) Touch(hash uint64, now clock.Instant, hot int) bool {
 func (c *Cache) Add(t *Table, key string, now clock.Instant) *Entry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if t.index.Get(hashOf(key)) != nil || t.closed.Load() {
+	if index.Get(&t.index, hashOf(key)) != nil || t.closed.Load() {
 		return t.Find(key)
 	}
 	if int64(len(c.entries)) >= c.capacity() {
@@ -148,7 +148,7 @@ func (c *Cache) Add(t *Table, key string, now clock.Instant) *Entry {
 		copy(e.short[:], key)
 		e.Key = unsafe.String(&e.short[0], len(key))
 	}
-	t.index.Put(hashOf(key), e)
+	index.Put(&t.index, hashOf(key), e)
 	c.entries = append(c.entries, e)
 	return e
 }
@@ -200,7 +200,7 @@ func (c *Cache) Tick(now clock.Instant, send func(*Entry)) {
 			return false
 		}
 		if !e.closed.Load() { // otherwise the key may have a new entry
-			e.table.index.Delete(hashOf(e.Key))
+			index.Delete(&e.table.index, hashOf(e.Key))
 		}
 		c.cfg.Budget.Add(budget.Escrow, -size(e.Key))
 		return true

@@ -6,6 +6,7 @@
 package index
 
 import (
+	"iter"
 	"math"
 	"math/bits"
 	"math/rand/v2"
@@ -14,12 +15,9 @@ import (
 )
 
 // Index is a hash table with open addressing. The zero value is empty. It must not be copied. Get, Empty, Len and Add
-// are safe to call at any time; calls of all other methods must be serialized.
-type Index[T any] struct{ untyped untyped }
-
-// untyped does the work of an Index, which only converts the pointers, as atomic.Pointer does. Go compiles the methods
-// of a generic type again in each package that can reach it: see package lazymap.
-type untyped struct {
+// are safe to call at any time; calls of all other functions must be serialized.
+// It has no methods, and its table does not name T, for the reason that package lazymap gives.
+type Index[T any] struct {
 	table atomic.Pointer[table] // nil while the index is empty
 }
 
@@ -38,7 +36,7 @@ func (t *table) fits(used int64) bool { return 3*used <= 2*int64(len(t.slots)) }
 // slot is never reused for another hash, so a reader cannot get the value of the wrong one.
 type slot struct {
 	hash  atomic.Uint64  // see stored; 0: the slot is free
-	value unsafe.Pointer // used only atomically
+	value unsafe.Pointer // a *T; used only atomically
 }
 
 // secret randomizes the slot of a hash, so that an attacker cannot choose keys that collide.
@@ -64,24 +62,20 @@ func (t *table) find(hash uint64) (s *slot, found bool) {
 }
 
 // Get returns the value of a hash, or nil. It may return a value that is being replaced or deleted.
-func (x *Index[T]) Get(hash uint64) *T { return (*T)(x.untyped.get(hash)) }
-
-func (x *untyped) get(hash uint64) unsafe.Pointer {
+func Get[T any](x *Index[T], hash uint64) *T {
 	if t := x.table.Load(); t != nil {
 		if s, found := t.find(hash); found {
-			return atomic.LoadPointer(&s.value)
+			return (*T)(atomic.LoadPointer(&s.value))
 		}
 	}
 	return nil
 }
 
 // Empty reports whether the index has no values.
-func (x *Index[T]) Empty() bool { return x.untyped.table.Load() == nil }
+func Empty[T any](x *Index[T]) bool { return x.table.Load() == nil }
 
 // Len returns the number of values.
-func (x *Index[T]) Len() int { return x.untyped.len() }
-
-func (x *untyped) len() int {
+func Len[T any](x *Index[T]) int {
 	if t := x.table.Load(); t != nil {
 		return int(t.live.Load())
 	}
@@ -90,11 +84,9 @@ func (x *untyped) len() int {
 
 // Add sets the value of a hash that has none, if the index has room. v must not be nil.
 //
-// After a race with a method that replaces the table, Add returns false although v may be in the index. Only a
+// After a race with a function that replaces the table, Add returns false although v may be in the index. Only a
 // serialized Get can tell.
-func (x *Index[T]) Add(hash uint64, v *T) bool { return x.untyped.add(hash, unsafe.Pointer(v)) }
-
-func (x *untyped) add(hash uint64, v unsafe.Pointer) bool {
+func Add[T any](x *Index[T], hash uint64, v *T) bool {
 	t := x.table.Load()
 	for t != nil {
 		s, found := t.find(hash)
@@ -103,7 +95,7 @@ func (x *untyped) add(hash uint64, v unsafe.Pointer) bool {
 		}
 		if found || s.hash.CompareAndSwap(0, stored(hash)) {
 			t.live.Add(1) // first, or a Delete could make the count negative
-			if !atomic.CompareAndSwapPointer(&s.value, nil, v) {
+			if !atomic.CompareAndSwapPointer(&s.value, nil, unsafe.Pointer(v)) {
 				t.live.Add(-1)
 				return false
 			}
@@ -115,66 +107,56 @@ func (x *untyped) add(hash uint64, v unsafe.Pointer) bool {
 }
 
 // MakeRoom lets the next Add succeed.
-func (x *Index[T]) MakeRoom() { x.untyped.makeRoom() }
-
-func (x *untyped) makeRoom() {
+func MakeRoom[T any](x *Index[T]) {
 	if t := x.table.Load(); t == nil || !t.fits(t.used.Load()+1) {
-		x.rebuild(true)
+		rebuild(x, true)
 	}
 }
 
 // Put sets the value of a hash. v must not be nil. It must not run at the same time as Add.
-func (x *Index[T]) Put(hash uint64, v *T) { x.untyped.put(hash, unsafe.Pointer(v)) }
-
-func (x *untyped) put(hash uint64, v unsafe.Pointer) {
-	if x.makeRoom(); !x.add(hash, v) {
+func Put[T any](x *Index[T], hash uint64, v *T) {
+	if MakeRoom(x); !Add(x, hash, v) {
 		s, _ := x.table.Load().find(hash)
-		atomic.StorePointer(&s.value, v)
+		atomic.StorePointer(&s.value, unsafe.Pointer(v))
 	}
 }
 
 // Delete removes the value of a hash.
-func (x *Index[T]) Delete(hash uint64) { x.untyped.delete(hash) }
-
-func (x *untyped) delete(hash uint64) {
-	if x.get(hash) == nil {
+func Delete[T any](x *Index[T], hash uint64) {
+	if Get(x, hash) == nil {
 		return
 	}
 	t := x.table.Load()
 	s, _ := t.find(hash)
 	atomic.StorePointer(&s.value, nil)
 	if 8*t.live.Add(-1) < int64(len(t.slots)) {
-		x.rebuild(false)
+		rebuild(x, false)
 	}
 }
 
 // Clear removes all values. It must not run at the same time as Add.
-func (x *Index[T]) Clear() { x.untyped.table.Store(nil) }
+func Clear[T any](x *Index[T]) { x.table.Store(nil) }
 
 // All yields the values in no particular order. The loop body may replace or delete the current one.
-func (x *Index[T]) All(yield func(*T) bool) {
-	x.untyped.entries(func(_ uint64, v unsafe.Pointer) bool { return yield((*T)(v)) })
+func All[T any](x *Index[T]) iter.Seq[*T] {
+	return func(yield func(*T) bool) { Entries(x)(func(_ uint64, v *T) bool { return yield(v) }) }
 }
 
 // Entries is like All, but yields the hashes too.
-func (x *Index[T]) Entries(yield func(uint64, *T) bool) {
-	x.untyped.entries(func(hash uint64, v unsafe.Pointer) bool { return yield(hash, (*T)(v)) })
-}
-
-func (x *untyped) entries(yield func(uint64, unsafe.Pointer) bool) {
-	t := x.table.Load()
-	if t == nil {
-		return
-	}
-	for i := range t.slots {
-		if v := atomic.LoadPointer(&t.slots[i].value); v != nil && !yield(t.slots[i].hash.Load(), v) {
-			return
+func Entries[T any](x *Index[T]) iter.Seq2[uint64, *T] {
+	return func(yield func(uint64, *T) bool) {
+		if t := x.table.Load(); t != nil {
+			for i := range t.slots {
+				if v := atomic.LoadPointer(&t.slots[i].value); v != nil && !yield(t.slots[i].hash.Load(), (*T)(v)) {
+					return
+				}
+			}
 		}
 	}
 }
 
 // rebuild moves the values to a table that is at most half full. An empty one is made only if needed is set.
-func (x *untyped) rebuild(needed bool) {
+func rebuild[T any](x *Index[T], needed bool) {
 	if old := x.table.Load(); old != nil {
 		//jatah:mutant rebuild-announces-itself-first
 		old.replaced.Store(true)
@@ -182,21 +164,21 @@ func (x *untyped) rebuild(needed bool) {
 	// Collect the values before sizing the table, because concurrent calls of Add may still raise their number.
 	type entry struct {
 		hash  uint64
-		value unsafe.Pointer
+		value *T
 	}
-	entries := make([]entry, 0, x.len())
-	for hash, v := range x.entries {
+	entries := make([]entry, 0, Len(x))
+	for hash, v := range Entries(x) {
 		entries = append(entries, entry{hash, v})
 	}
 	if len(entries) == 0 && !needed {
-		x.table.Store(nil)
+		Clear(x)
 		return
 	}
 	size := max(2, 1+bits.Len(uint(len(entries))))
 	next := &table{slots: make([]slot, 1<<size), shift: 64 - size}
 	for _, e := range entries {
 		s, _ := next.find(e.hash)
-		atomic.StorePointer(&s.value, e.value)
+		atomic.StorePointer(&s.value, unsafe.Pointer(e.value))
 		s.hash.Store(e.hash)
 	}
 	next.live.Store(int64(len(entries)))

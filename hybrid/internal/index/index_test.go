@@ -16,19 +16,19 @@ func TestAnIndexAgreesWithAMap(t *testing.T) {
 			hash := 2 * rng.Uint64N(500)
 			if rng.IntN(10) < putsInTen {
 				want[hash] = &hash
-				x.Put(hash, &hash)
+				Put(&x, hash, &hash)
 			} else {
 				delete(want, hash)
-				x.Delete(hash)
+				Delete(&x, hash)
 			}
 			for _, h := range []uint64{hash, 2 * rng.Uint64N(500)} {
-				if x.Get(h) != want[h] || x.Empty() != (len(want) == 0) {
-					t.Fatalf("Get(%d) = %p and Empty() = %v, want %p and %d values", h, x.Get(h), x.Empty(), want[h], len(want))
+				if Get(&x, h) != want[h] || Empty(&x) != (len(want) == 0) {
+					t.Fatalf("Get(%d) = %p and Empty() = %v, want %p and %d values", h, Get(&x, h), Empty(&x), want[h], len(want))
 				}
 			}
 		}
 		seen := map[uint64]bool{}
-		for v := range x.All {
+		for v := range All(&x) {
 			if seen[*v] || want[*v] != v {
 				t.Fatalf("All yields %d twice or wrongly", *v)
 			}
@@ -43,14 +43,14 @@ func TestAnIndexAgreesWithAMap(t *testing.T) {
 func TestALoopMayDeleteItsValues(t *testing.T) {
 	var x Index[uint64]
 	for i := range uint64(1000) {
-		x.Put(2*i, new(2*i))
+		Put(&x, 2*i, new(2*i))
 	}
 	deleted := 0
-	for v := range x.All {
-		x.Delete(*v)
+	for v := range All(&x) {
+		Delete(&x, *v)
 		deleted++
 	}
-	if deleted != 1000 || !x.Empty() {
+	if deleted != 1000 || !Empty(&x) {
 		t.Errorf("%d values were deleted", deleted)
 	}
 }
@@ -59,11 +59,11 @@ func TestReadersFindTheirValuesWhileTheTableChanges(t *testing.T) {
 	var x Index[uint64]
 	var done atomic.Bool
 	var wg sync.WaitGroup
-	x.Put(0, new(uint64))
+	Put(&x, 0, new(uint64))
 	wg.Go(func() {
 		for i := uint64(0); !done.Load(); i = (i + 2) % 1000 {
-			v := x.Get(i)
-			if wrong := v != nil && *v != i; wrong || x.Get(0) == nil {
+			v := Get(&x, i)
+			if wrong := v != nil && *v != i; wrong || Get(&x, 0) == nil {
 				t.Errorf("a value is lost, or %d has a wrong one", i)
 				return
 			}
@@ -71,10 +71,10 @@ func TestReadersFindTheirValuesWhileTheTableChanges(t *testing.T) {
 	})
 	for range 50 {
 		for i := uint64(2); i < 1000; i += 2 {
-			x.Put(i, new(i))
+			Put(&x, i, new(i))
 		}
 		for i := uint64(2); i < 1000; i += 2 {
-			x.Delete(i)
+			Delete(&x, i)
 		}
 	}
 	done.Store(true)
@@ -90,19 +90,19 @@ func TestAddedValuesSurviveAConcurrentRebuild(t *testing.T) {
 		wg.Go(func() {
 			for i := range uint64(20_000) {
 				hash := i%50*adders + first
-				added := x.Add(hash, &hash)
+				added := Add(&x, hash, &hash)
 				mu.Lock()
-				if got := x.Get(hash); added && got != &hash {
+				if got := Get(&x, hash); added && got != &hash {
 					t.Errorf("Get(%d) = %p after Add, want %p", hash, got, &hash)
 				}
-				x.Delete(hash)
-				x.MakeRoom()
+				Delete(&x, hash)
+				MakeRoom(&x)
 				mu.Unlock()
 			}
 		})
 	}
-	if wg.Wait(); x.Len() != 0 {
-		t.Errorf("Len() = %d, want 0", x.Len())
+	if wg.Wait(); Len(&x) != 0 {
+		t.Errorf("Len() = %d, want 0", Len(&x))
 	}
 }
 
@@ -111,19 +111,19 @@ func TestAnAddThatARebuildMissesFails(t *testing.T) {
 	var x Index[uint64]
 	const resident, adds = 20_000, 20_000
 	for hash := range uint64(resident) {
-		x.Put(hash+1, new(uint64))
+		Put(&x, hash+1, new(uint64))
 	}
 	var rebuilds atomic.Int64
 	var done atomic.Bool
 	var rebuilder sync.WaitGroup
 	rebuilder.Go(func() {
 		for ; !done.Load(); rebuilds.Add(1) {
-			x.untyped.rebuild(true)
+			rebuild(&x, true)
 		}
 	})
 	var added []uint64
 	for hash := uint64(resident + 1); hash <= resident+adds; hash++ {
-		if x.Add(hash, new(uint64)) {
+		if Add(&x, hash, new(uint64)) {
 			added = append(added, hash)
 		}
 		for seen := rebuilds.Load(); hash%500 == 0 && rebuilds.Load() == seen; { // spreads the calls over 40 rebuilds
@@ -133,7 +133,7 @@ func TestAnAddThatARebuildMissesFails(t *testing.T) {
 	done.Store(true)
 	rebuilder.Wait()
 	for _, hash := range added {
-		if x.Get(hash) == nil {
+		if Get(&x, hash) == nil {
 			t.Fatalf("Add(%d) has succeeded, but the value is gone", hash)
 		}
 	}

@@ -79,7 +79,7 @@ func indexOf(patterns map[string]int64) index {
 		switch prefix, isPrefix := strings.CutSuffix(t.pattern, "*"); {
 		case strings.HasPrefix(t.pattern, "/") && strings.Contains(t.pattern, parameter):
 			x.templates = cmp.Or(x.templates, new(pathtree.Tree[*template]))
-			x.templates.Add(t.wholeElements(), &t)
+			pathtree.Add(x.templates, t.wholeElements(), &t)
 		case isPrefix:
 			x.prefixes[prefix] = t
 			x.lengths = append(x.lengths, len(prefix))

@@ -131,7 +131,7 @@ func (x *index) matching(all []template, path string) []template {
 	if x.templates == nil {
 		return all
 	}
-	for _, t := range x.templates.Append(make([]*template, 0, 8), path) {
+	for _, t := range pathtree.Append(x.templates, make([]*template, 0, 8), path) {
 		if t.matches(path) {
 			all = append(all, *t)
 		}

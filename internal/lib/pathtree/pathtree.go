@@ -8,7 +8,7 @@ import "strings"
 const Any = "*"
 
 // A Tree holds values under prefixes, which are whole elements with slashes between them. The zero value is empty.
-// Lookups may run concurrently with each other, but not with Add.
+// Lookups may run concurrently with each other, but not with Add. Package lazymap says why it has no methods.
 type Tree[T any] struct {
 	values   []T // of the prefixes that end here
 	children map[string]*Tree[T]
@@ -17,14 +17,14 @@ type Tree[T any] struct {
 
 // Add stores a value for the paths that begin with the elements of prefix. For example, the prefix /users/* stands for
 // /users/7 and /users/7/posts, but not for /users.
-func (t *Tree[T]) Add(prefix string, value T) {
+func Add[T any](t *Tree[T], prefix string, value T) {
 	for element := range strings.SplitSeq(prefix, "/") {
-		t = t.child(element)
+		t = child(t, element)
 	}
 	t.values = append(t.values, value)
 }
 
-func (t *Tree[T]) child(element string) *Tree[T] {
+func child[T any](t *Tree[T], element string) *Tree[T] {
 	if element == Any {
 		if t.any == nil {
 			t.any = new(Tree[T])
@@ -41,14 +41,14 @@ func (t *Tree[T]) child(element string) *Tree[T] {
 }
 
 // Append appends the values of all prefixes of path to found, in no particular order.
-func (t *Tree[T]) Append(found []T, path string) []T {
+func Append[T any](t *Tree[T], found []T, path string) []T {
 	for more := true; more && t != nil; {
 		var element string
 		element, path, more = strings.Cut(path, "/")
 		if t.any != nil {
 			found = append(found, t.any.values...)
 			if more {
-				found = t.any.Append(found, path)
+				found = Append(t.any, found, path)
 			}
 		}
 		if t = t.children[element]; t != nil {
