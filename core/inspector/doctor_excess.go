@@ -12,7 +12,7 @@ import (
 
 // checkExcess looks among this node's definitions for bursts that mode hybrid can more than double.
 func (w *review) checkExcess() {
-	slices.SortFunc(w.specs, func(a, b spec.Spec) int { return cmp.Compare(a.Name, b.Name) })
+	sortFunc(w.specs, func(a, b spec.Spec) int { return cmp.Compare(a.Name, b.Name) })
 	for _, limit := range w.specs {
 		w.checkExcessOf("The limit", limit, spec.Quota{})
 		for _, name := range slices.Sorted(maps.Keys(limit.Plans)) {

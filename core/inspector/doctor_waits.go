@@ -39,7 +39,7 @@ type waitReport struct {
 // handleWaits sends the reports of this node's busiest limits.
 func (in *Inspector) handleWaits(context.Context, string, []byte) ([]byte, error) {
 	limits, nodes := in.parts.Engine.Locality(), in.parts.Engine.Info().MemberCount
-	slices.SortFunc(limits, func(a, b hybrid.Locality) int { return cmp.Compare(b.Decisions, a.Decisions) })
+	sortFunc(limits, func(a, b hybrid.Locality) int { return cmp.Compare(b.Decisions, a.Decisions) })
 	reports := make([]waitReport, min(len(limits), maxWaitReports))
 	for i := range reports {
 		l, r := &limits[i], &reports[i]

@@ -91,6 +91,6 @@ func (l *eventLog) after(since uint64) []inspect.Event {
 		return nil
 	}
 	all := slices.DeleteFunc(slices.Concat(l.events, l.changes), func(e inspect.Event) bool { return e.Seq <= since })
-	slices.SortFunc(all, func(a, b inspect.Event) int { return cmp.Compare(a.Seq, b.Seq) })
+	sortFunc(all, func(a, b inspect.Event) int { return cmp.Compare(a.Seq, b.Seq) })
 	return all
 }

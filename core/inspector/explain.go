@@ -281,16 +281,16 @@ func (s *search) probeAll(ctx context.Context) []*probe {
 	defer cancel()
 	probes := slices.Collect(maps.Values(s.found))
 	// Speculative probes go last, so that the others finish if time runs out.
-	slices.SortFunc(probes, func(a, b *probe) int { return display.TrueFirst(!a.speculative, !b.speculative) })
+	sortFunc(probes, func(a, b *probe) int { return display.TrueFirst(!a.speculative, !b.speculative) })
 	parallel.All(maxProbes, len(probes), func(i int) { probes[i].run(ctx, s.inspector) })
 
 	probes = slices.DeleteFunc(probes, (*probe).foundNothing)
-	slices.SortFunc(probes, compareProbes)
+	sortFunc(probes, compareProbes)
 	if len(probes) > MaxExplanations { // the key itself is the last to be left out
 		s.more = true
 		slices.SortStableFunc(probes, func(a, b *probe) int { return display.TrueFirst(a.own, b.own) })
 		probes = probes[:MaxExplanations]
-		slices.SortFunc(probes, compareProbes)
+		sortFunc(probes, compareProbes)
 	}
 	return probes
 }

@@ -69,7 +69,7 @@ func (in *Inspector) collectActivity(ctx context.Context, q activityRequest) (al
 
 // bestSuggestions prefers the keys of a limit, and then short keys, which differ least from the text that they contain.
 func bestSuggestions(all []inspect.Suggestion, limit string) []inspect.Suggestion {
-	slices.SortFunc(all, func(a, b inspect.Suggestion) int {
+	sortFunc(all, func(a, b inspect.Suggestion) int {
 		return cmp.Or(display.TrueFirst(a.Limit == limit, b.Limit == limit), len(a.Key)-len(b.Key),
 			cmp.Compare(a.Key, b.Key), cmp.Compare(a.Limit, b.Limit))
 	})

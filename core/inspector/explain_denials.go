@@ -157,7 +157,7 @@ func (in *Inspector) handleDenials(_ context.Context, q inspect.ExplainQuery) (d
 	if in.handedOff.Load() { // the successor reports them
 		a.Denials = nil
 	}
-	slices.SortFunc(a.Denials, func(a, b hybrid.Denials) int {
+	sortFunc(a.Denials, func(a, b hybrid.Denials) int {
 		return cmp.Or(display.TrueFirst(a.Key == q.Key, b.Key == q.Key), cmp.Compare(b.Last, a.Last))
 	})
 	if len(a.Denials) > maxDenials {
@@ -194,7 +194,7 @@ func (in *Inspector) HandOffDenials(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, handoffTimeout)
 	defer cancel()
 	all, gaps, since := in.parts.Engine.Denials(func(*hybrid.Denials) bool { return true })
-	slices.SortFunc(all, func(a, b hybrid.Denials) int { return cmp.Compare(b.Count+b.Issued, a.Count+a.Issued) })
+	sortFunc(all, func(a, b hybrid.Denials) int { return cmp.Compare(b.Count+b.Issued, a.Count+a.Issued) })
 	for len(all) > 0 {
 		count := fitRequest(all)
 		request := wire.Marshal(adoptRequest{Denials: all[:count]})
@@ -346,7 +346,7 @@ func (d *departures) adoptedGap() clock.Instant {
 
 // latestLosses returns up to maxLost losses from a time on, the latest first, and each process once. It reuses all.
 func latestLosses(all []lostHistory, since clock.Instant) []lostHistory {
-	slices.SortFunc(all, func(a, b lostHistory) int {
+	sortFunc(all, func(a, b lostHistory) int {
 		return cmp.Or(cmp.Compare(b.At, a.At), cmp.Compare(a.Node, b.Node))
 	})
 	latest := all[:0]

@@ -14,6 +14,7 @@
 package inspector
 
 import (
+	"sort"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -80,3 +81,8 @@ func (in *Inspector) SetView(v *cluster.View, now time.Time) {
 
 // Published implements [inspect.Node].
 func (in *Inspector) Published(limit string) bool { return in.parts.Published(limit) }
+
+// sortFunc is slices.SortFunc without a copy of the algorithm for each type, which would be a third of this package.
+func sortFunc[T any](s []T, compare func(a, b T) int) {
+	sort.Slice(s, func(i, j int) bool { return compare(s[i], s[j]) < 0 })
+}

@@ -269,7 +269,7 @@ func (s *clusterScan) endAt(name keyscan.Name) {
 
 // merge sorts the keys, and adds up their shares. A key that has moved may come from two owners.
 func (s *clusterScan) merge() {
-	slices.SortFunc(s.Keys, func(a, b keyscan.Key) int { return a.Name.Compare(b.Name) })
+	sortFunc(s.Keys, func(a, b keyscan.Key) int { return a.Name.Compare(b.Name) })
 	merged := s.Keys[:0]
 	for _, k := range s.Keys {
 		if s.Last.Key != "" && k.Name.Compare(s.Last) > 0 {

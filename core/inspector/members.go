@@ -54,7 +54,7 @@ func (in *Inspector) Info() inspect.Info {
 	if stateful > 0 { // an instance knows how many others there are, but not their names
 		i.Instances = i.K - stateful
 	}
-	slices.SortFunc(i.Members, compareMembers)
+	sortFunc(i.Members, compareMembers)
 	return i
 }
 

@@ -33,7 +33,7 @@ func (in *Inspector) FullStats() FullStats {
 	if in.parts.State != nil {
 		s.StateWrites, s.StateFailures = in.parts.State.Counts()
 	}
-	slices.SortFunc(s.Limits, compareNames)
+	sortFunc(s.Limits, compareNames)
 	if in.parts.Cluster != nil {
 		in.addClusterStats(&s)
 	}
@@ -147,7 +147,7 @@ func (in *Inspector) handleStats(context.Context, string, []byte) ([]byte, error
 		slices.SortStableFunc(limits, func(a, b inspect.LimitStats) int { return cmp.Compare(Decisions(&b), Decisions(&a)) })
 		s.Stats.Limits = limits[:fitting(limits)]
 		s.Omitted = len(limits) - len(s.Stats.Limits)
-		slices.SortFunc(s.Stats.Limits, compareNames)
+		sortFunc(s.Stats.Limits, compareNames)
 	}
 	return wire.Marshal(&s), nil
 }

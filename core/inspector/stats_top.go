@@ -67,7 +67,7 @@ func (in *Inspector) Top(ctx context.Context, limit string, count int) (inspect.
 		}
 		t.Limits = append(t.Limits, top)
 	}
-	slices.SortFunc(t.Limits, func(a, b inspect.LimitTop) int { return cmp.Compare(a.Limit, b.Limit) })
+	sortFunc(t.Limits, func(a, b inspect.LimitTop) int { return cmp.Compare(a.Limit, b.Limit) })
 	return t, nil
 }
 
