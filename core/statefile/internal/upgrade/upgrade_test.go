@@ -13,9 +13,9 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
-// No payload makes an upgrade panic. What the upgrades of real files contain is tested in server/test/stored.
+// No payload makes an upgrade panic. The tests of server/internal/daemon check what the upgrades of real files contain.
 func FuzzUpgrade(f *testing.F) {
-	paths, _ := filepath.Glob("../../../../server/test/stored/testdata/v[234]*/state/n1/*")
+	paths, _ := filepath.Glob("../../../../server/internal/daemon/testdata/v[234]*/state/n1/*")
 	if len(paths) == 0 {
 		f.Fatal("no files of former releases")
 	}

@@ -1,4 +1,4 @@
-package rules_test
+package config
 
 import (
 	"fmt"
@@ -37,7 +37,7 @@ descriptors:
   - {key: team_id, rate_limit: {unit: second, requests_per_unit: 4294967295}}
 `
 
-func parse(t testing.TB, text string) *rules.Set {
+func parseEnvoy(t testing.TB, text string) *rules.Set {
 	t.Helper()
 	set, err := rules.Parse(rules.File{Name: "f.yaml", Data: []byte(text)})
 	if err != nil {
@@ -47,7 +47,7 @@ func parse(t testing.TB, text string) *rules.Set {
 }
 
 // entries reads "user=alice,path=/".
-func entries(text string) (list []rules.Entry) {
+func envoyEntries(text string) (list []rules.Entry) {
 	for entry := range strings.SplitSeq(text, ",") {
 		key, value, _ := strings.Cut(entry, "=")
 		list = append(list, rules.Entry{Key: key, Value: value})
@@ -55,25 +55,25 @@ func entries(text string) (list []rules.Entry) {
 	return list
 }
 
-func window(limit string, count uint32, unit rules.Unit, key ...string) rules.Match {
+func envoyWindow(limit string, count uint32, unit rules.Unit, key ...string) rules.Match {
 	return rules.Match{Kind: rules.Window, Limit: limit, Key: jatah.Key(key...), Count: count, Unit: unit}
 }
 
-func TestMatch(t *testing.T) {
+func TestEnvoyMatch(t *testing.T) {
 	const users = "envoy:shop:user:minute"
-	shadow := window(users+":shadow", 2, rules.Minute, "new")
+	shadow := envoyWindow(users+":shadow", 2, rules.Minute, "new")
 	shadow.Shadow = true
-	paths := window("envoy:shop:user.path:day", 0, rules.Day, "bob", "/")
+	paths := envoyWindow("envoy:shop:user.path:day", 0, rules.Day, "bob", "/")
 	paths.Quota = true
 	paths.Name = "paths"
 	paths.Replaces = []string{"other"}
 
-	set := parse(t, shop)
+	set := parseEnvoy(t, shop)
 	for text, want := range map[string]rules.Match{
-		"user=alice":          window(users, 50, rules.Minute, "alice"),
-		"user=al":             window(users, 20, rules.Minute, "al"),
-		"user=alfred":         window(users, 20, rules.Minute, "alfred"), // the first wildcard, not the longest
-		"user=bob":            window(users, 10, rules.Minute, "bob"),
+		"user=alice":          envoyWindow(users, 50, rules.Minute, "alice"),
+		"user=al":             envoyWindow(users, 20, rules.Minute, "al"),
+		"user=alfred":         envoyWindow(users, 20, rules.Minute, "alfred"), // the first wildcard, not the longest
+		"user=bob":            envoyWindow(users, 10, rules.Minute, "bob"),
 		"user=admin":          {},
 		"user=root":           {Kind: rules.Unlimited},
 		"user=new":            shadow,
@@ -82,27 +82,27 @@ func TestMatch(t *testing.T) {
 		"user=bob,path=/,x=y": {},
 		"path=/":              {},
 		"file=img/a":          {},
-		"file=img/a,user=bob": window("envoy:shop:file.user:hour", 7, rules.Hour, "img/*", "bob"),
+		"file=img/a,user=bob": envoyWindow("envoy:shop:file.user:hour", 7, rules.Hour, "img/*", "bob"),
 		"api_key=k":           {Kind: rules.Named, Limit: "api", Plan: "pro", Key: "k"},
 		"team=id":             {}, // a value cannot select the rule of another key
 		"user_root=x":         {},
 	} {
-		expect.Equal(t, "match of "+text, set.Match("shop", entries(text), nil), want)
+		expect.Equal(t, "match of "+text, set.Match("shop", envoyEntries(text), nil), want)
 	}
 }
 
-func TestWildcards(t *testing.T) {
+func TestEnvoyWildcards(t *testing.T) {
 	for _, c := range []struct{ pattern, matches, misses string }{
 		{"*.shop.example", "eu.shop.example .shop.example", "shop.example eu.shop.example.org"},
 		{"/orders/*/refund", "/orders/7/refund /orders/7/8/refund /orders//refund", "/orders/refund /orders/7"},
 		{"/v*/files/*", "/v2/files/a /v/files/", "/v2/file/a x/v2/files/a"},
 		{"a*b**b*a", "abba a-b-b-a", "aba a"},
 	} {
-		set := parse(t, "domain: d\ndescriptors:\n- {key: k, value: '"+c.pattern+
+		set := parseEnvoy(t, "domain: d\ndescriptors:\n- {key: k, value: '"+c.pattern+
 			"', share_threshold: true, rate_limit: {unit: day}}")
 		for values, want := range map[string]string{c.matches: c.pattern, c.misses: ""} {
 			for value := range strings.FieldsSeq(values) {
-				if got := set.Match("d", entries("k="+value), nil).Key; got != want {
+				if got := set.Match("d", envoyEntries("k="+value), nil).Key; got != want {
 					t.Errorf("%s under %s has the key %q, want %q", value, c.pattern, got, want)
 				}
 			}
@@ -110,7 +110,7 @@ func TestWildcards(t *testing.T) {
 	}
 }
 
-func TestRulesWithoutEffectGetAWarning(t *testing.T) {
+func TestInEnvoyRulesWithoutEffectGetAWarning(t *testing.T) {
 	for descriptors, want := range map[string]string{
 		"{key: k, metadata: {a: {b: [1.5]}}, RATE}, {key: j, metadata: {}, RATE}":                  "no dynamic metadata",
 		"{key: k, detailed_metric: true, value_to_metric: false, RATE}":                            "jatah top",
@@ -124,14 +124,14 @@ func TestRulesWithoutEffectGetAWarning(t *testing.T) {
 		"{key: k, value: v}, {key: k, value: 'ab*c'}, {key: k, value: 'a*', RATE}, {key: k, RATE}": "",
 	} {
 		list := strings.ReplaceAll(descriptors, "RATE", "rate_limit: {unit: day}")
-		got := parse(t, "domain: d\ndescriptors: ["+list+"]").Warnings()
+		got := parseEnvoy(t, "domain: d\ndescriptors: ["+list+"]").Warnings()
 		if len(got) != min(1, len(want)) || !strings.Contains(fmt.Sprint(got), want) {
 			t.Errorf("%s: %v, want %q", descriptors, got, want)
 		}
 	}
 }
 
-func TestShadowModeThatSwitchesOffARuleGetsAWarning(t *testing.T) {
+func TestInEnvoyShadowModeThatSwitchesOffARuleGetsAWarning(t *testing.T) {
 	const trial = "{key: k, value: ab, shadow_mode: true, rate_limit: {unit: day, replaces: [{name: old}]}}"
 	for other, want := range map[string]bool{
 		"{key: k, rate_limit: {unit: day}}":                               true,
@@ -141,36 +141,36 @@ func TestShadowModeThatSwitchesOffARuleGetsAWarning(t *testing.T) {
 		"{key: k, rate_limit: {unlimited: true}}":                         false,
 		"{key: k, shadow_mode: true, rate_limit: {unit: day, name: old}}": false,
 	} {
-		got := parse(t, "domain: d\ndescriptors: ["+trial+", "+other+"]").Warnings()
+		got := parseEnvoy(t, "domain: d\ndescriptors: ["+trial+", "+other+"]").Warnings()
 		expect.Equal(t, other, strings.Contains(fmt.Sprint(got), "switches off"), want)
 	}
 }
 
-func TestADescriptorWithItsOwnRate(t *testing.T) {
-	set := parse(t, shop)
+func TestInEnvoyADescriptorWithItsOwnRate(t *testing.T) {
+	set := parseEnvoy(t, shop)
 	for _, c := range []struct {
 		domain, entries string
 		unit            rules.Unit
 		want            rules.Match
 	}{
-		{"shop", "user=root", rules.Minute, window("envoy:shop:user:minute", 8, rules.Minute, "root")},
-		{"shop", "user=bob", rules.Year, window("envoy:shop:year", 8, rules.Year, "user", "bob")},
-		{"shop", "a=1,b=2", rules.Minute, window("envoy:shop:minute", 8, rules.Minute, "a", "1", "b", "2")},
+		{"shop", "user=root", rules.Minute, envoyWindow("envoy:shop:user:minute", 8, rules.Minute, "root")},
+		{"shop", "user=bob", rules.Year, envoyWindow("envoy:shop:year", 8, rules.Year, "user", "bob")},
+		{"shop", "a=1,b=2", rules.Minute, envoyWindow("envoy:shop:minute", 8, rules.Minute, "a", "1", "b", "2")},
 		{"shop", "user=bob", 0, rules.Match{Kind: rules.BadUnit}},
 		{"shop", "user=bob", 99, rules.Match{Kind: rules.BadUnit}},
 		{"other", "user=bob", rules.Minute, rules.Match{}},
 	} {
-		got := set.Match(c.domain, entries(c.entries), &rules.Rate{Count: 8, Unit: c.unit})
+		got := set.Match(c.domain, envoyEntries(c.entries), &rules.Rate{Count: 8, Unit: c.unit})
 		expect.Equal(t, "match of "+c.entries+" in "+c.domain, got, c.want)
 	}
 }
 
-func TestEmptyAndLongValuesHaveKeysOfTheirOwn(t *testing.T) {
-	set := parse(t, shop)
+func TestInEnvoyEmptyAndLongValuesHaveKeysOfTheirOwn(t *testing.T) {
+	set := parseEnvoy(t, shop)
 	long := strings.Repeat("x", 5000)
 	seen := map[string]bool{}
 	for _, value := range []string{"", "\x00", "\x00\x00", long, long + "y", long[:jatah.MaxKey]} {
-		key := set.Match("shop", entries("user="+value), nil).Key
+		key := set.Match("shop", envoyEntries("user="+value), nil).Key
 		if !validKey(key) || seen[key] {
 			t.Errorf("the value %.20q has the key %.80q, want a valid key of its own", value, key)
 		}
@@ -179,8 +179,8 @@ func TestEmptyAndLongValuesHaveKeysOfTheirOwn(t *testing.T) {
 }
 
 // Otherwise a client could escape the block of its address with a long path.
-func TestALongKeyKeepsItsAddress(t *testing.T) {
-	set := parse(t, "{domain: d, descriptors: [{key: remote_address, descriptors: "+
+func TestInEnvoyALongKeyKeepsItsAddress(t *testing.T) {
+	set := parseEnvoy(t, "{domain: d, descriptors: [{key: remote_address, descriptors: "+
 		"[{key: path, rate_limit: {unit: minute, requests_per_unit: 1}}]}]}")
 	key := set.Match("d", []rules.Entry{
 		{Key: "remote_address", Value: "192.0.2.1"}, {Key: "path", Value: strings.Repeat("x", 5000)},
@@ -190,7 +190,7 @@ func TestALongKeyKeepsItsAddress(t *testing.T) {
 	}
 }
 
-func TestACredentialMustBeHashedOrPlain(t *testing.T) {
+func TestInEnvoyACredentialMustBeHashedOrPlain(t *testing.T) {
 	const limit = "rate_limit: {unit: minute, requests_per_unit: 1}"
 	for descriptors, want := range map[string]string{
 		"{key: api_key, " + limit + "}":                                         "write hashed: true beside key: api_key",
@@ -204,7 +204,7 @@ func TestACredentialMustBeHashedOrPlain(t *testing.T) {
 		}
 	}
 
-	set := parse(t, "{domain: d, descriptors: [{key: api_key, hashed: true, "+limit+"}, {key: api_key, value: abc, "+
+	set := parseEnvoy(t, "{domain: d, descriptors: [{key: api_key, hashed: true, "+limit+"}, {key: api_key, value: abc, "+
 		limit+"}, {key: session, hashed: true}, {key: token_class, hashed: false, "+limit+"}]}")
 	const digest = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad" // of abc
 	keyOf := func(key string, own *rules.Rate) string {
@@ -222,9 +222,9 @@ func TestACredentialMustBeHashedOrPlain(t *testing.T) {
 
 func validKey(key string) bool { return key != "" && len(key) <= jatah.MaxKey }
 
-func TestALimitHasTheRateOfItsMostGeneralRule(t *testing.T) {
+func TestInEnvoyALimitHasTheRateOfItsMostGeneralRule(t *testing.T) {
 	limits := map[string]jatah.Limit{}
-	for _, l := range parse(t, shop).Limits() {
+	for _, l := range parseEnvoy(t, shop).Limits() {
 		limits[l.Name] = l
 	}
 	users := limits["envoy:shop:user:minute"]
@@ -235,7 +235,7 @@ func TestALimitHasTheRateOfItsMostGeneralRule(t *testing.T) {
 }
 
 // A node must accept every limit, and every count as a quota of that limit.
-func TestEveryCountFitsEveryLimit(t *testing.T) {
+func TestInEnvoyEveryCountFitsEveryLimit(t *testing.T) {
 	text := "domain: d\ndescriptors:\n"
 	counts := []uint32{0, 1, 4294967295}
 	for unit := rules.Second; unit <= rules.Week; unit++ {
@@ -243,7 +243,7 @@ func TestEveryCountFitsEveryLimit(t *testing.T) {
 			text += fmt.Sprintf("- {key: %s%d, rate_limit: {unit: %[1]s, requests_per_unit: %[2]d}}\n", unit, count)
 		}
 	}
-	set := parse(t, text)
+	set := parseEnvoy(t, text)
 	node := testnode.Start(t, testnode.Config{}, set.Limits()...)
 	for _, limit := range set.Limits() {
 		for unit := rules.Second; unit <= rules.Week; unit++ {
@@ -265,7 +265,7 @@ func TestEveryCountFitsEveryLimit(t *testing.T) {
 	}
 }
 
-func TestDifferentPathsHaveDifferentNames(t *testing.T) {
+func TestInEnvoyDifferentPathsHaveDifferentNames(t *testing.T) {
 	const rate = "rate_limit: {unit: minute, requests_per_unit: 1}"
 	long := strings.Repeat("k", 70)
 	text := fmt.Sprintf("domain: d\ndescriptors:\n- {key: a, descriptors: [{key: b, %s}]}\n", rate)
@@ -273,7 +273,7 @@ func TestDifferentPathsHaveDifferentNames(t *testing.T) {
 	for _, key := range keys {
 		text += fmt.Sprintf("- {key: %q, value: secret, %s}\n", key, rate)
 	}
-	set := parse(t, text)
+	set := parseEnvoy(t, text)
 	if err := registry.CheckLimits(testnode.Specs(set.Limits())...); err != nil {
 		t.Error(err)
 	}
@@ -286,8 +286,8 @@ func TestDifferentPathsHaveDifferentNames(t *testing.T) {
 	}
 }
 
-func TestVariantsOfYAML(t *testing.T) {
-	set := parse(t, `%YAML 1.1
+func TestEnvoyVariantsOfYAML(t *testing.T) {
+	set := parseEnvoy(t, `%YAML 1.1
 ---
 domain: 5
 descriptors:
@@ -304,14 +304,14 @@ descriptors:
 		"007": {1000, rules.Minute}, "True": {1000, rules.Minute}, "hex": {16, rules.Minute},
 		"none": {0, rules.Week}, "free": {}, "7": {3, rules.Year},
 	} {
-		if m := set.Match("5", entries("k="+value), nil); m.Count != want.Count || m.Unit != want.Unit {
+		if m := set.Match("5", envoyEntries("k="+value), nil); m.Count != want.Count || m.Unit != want.Unit {
 			t.Errorf("%s: %+v, want %+v", value, m, want)
 		}
 	}
 }
 
-func TestFieldsWithoutEffectGetAWarning(t *testing.T) {
-	set := parse(t, `domain: d
+func TestInEnvoyFieldsWithoutEffectGetAWarning(t *testing.T) {
+	set := parseEnvoy(t, `domain: d
 descriptors:
   - key: k
     rate_limit:
@@ -327,10 +327,10 @@ domain: e
 	}
 	slices.Sort(lines)
 	expect.Equal(t, "lines with warnings", lines, []int{6, 7, 9})
-	expect.Equal(t, "match", set.Match("d", entries("k=v"), nil), window("envoy:d:k:day", 0, rules.Day, "v"))
+	expect.Equal(t, "match", set.Match("d", envoyEntries("k=v"), nil), envoyWindow("envoy:d:k:day", 0, rules.Day, "v"))
 }
 
-func TestValidationErrors(t *testing.T) {
+func TestEnvoyValidationErrors(t *testing.T) {
 	for descriptor, want := range map[string]string{
 		"{value: v}":                                                        "has no key",
 		"{key: k, value: 1.5}":                                              "quoted",
@@ -361,7 +361,7 @@ func TestValidationErrors(t *testing.T) {
 	}
 }
 
-func TestSeveralFiles(t *testing.T) {
+func TestEnvoySeveralFiles(t *testing.T) {
 	a := rules.File{Name: "a", Data: []byte(shop)}
 	b := rules.File{Name: "b", Data: []byte("{domain: shop, descriptors: [{key: b, rate_limit: {unlimited: true}}]}")}
 	set, err := rules.Parse(a, b)
@@ -369,7 +369,7 @@ func TestSeveralFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, text := range []string{"user=root", "b=1"} {
-		expect.Equal(t, "kind of "+text, set.Match("shop", entries(text), nil).Kind, rules.Unlimited)
+		expect.Equal(t, "kind of "+text, set.Match("shop", envoyEntries(text), nil).Kind, rules.Unlimited)
 	}
 	_, problems := rules.Parse(b, rules.File{Name: "empty"}, b, rules.File{Name: "c", Data: []byte("descriptors: []")})
 	if len(problems) != 3 {
@@ -387,24 +387,24 @@ func exactValues(n int) string {
 	return text.String()
 }
 
-func TestManyExactValuesShareOneLimit(t *testing.T) {
-	set := parse(t, exactValues(scale.Pick(1000, 10_000)))
-	expect.Equal(t, "limits", len(set.Limits()), len(parse(t, exactValues(1)).Limits()))
-	expect.Equal(t, "count of u999", set.Match("d", entries("user=u999"), nil).Count, 999)
+func TestInEnvoyManyExactValuesShareOneLimit(t *testing.T) {
+	set := parseEnvoy(t, exactValues(scale.Pick(1000, 10_000)))
+	expect.Equal(t, "limits", len(set.Limits()), len(parseEnvoy(t, exactValues(1)).Limits()))
+	expect.Equal(t, "count of u999", set.Match("d", envoyEntries("user=u999"), nil).Count, 999)
 }
 
-func BenchmarkParse(b *testing.B) {
+func BenchmarkEnvoyParse(b *testing.B) {
 	text := exactValues(10_000)
 	for b.Loop() {
-		parse(b, text)
+		parseEnvoy(b, text)
 	}
 }
 
-func BenchmarkMatch(b *testing.B) {
+func BenchmarkEnvoyMatch(b *testing.B) {
 	for _, n := range []int{10, 10_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			set := parse(b, exactValues(n))
-			descriptor := entries("user=u9")
+			set := parseEnvoy(b, exactValues(n))
+			descriptor := envoyEntries("user=u9")
 			b.ReportAllocs()
 			for b.Loop() {
 				set.Match("d", descriptor, nil)
@@ -426,7 +426,7 @@ func checkMatch(t *testing.T, set *rules.Set, m rules.Match) {
 	}
 }
 
-func FuzzParse(f *testing.F) {
+func FuzzEnvoyParse(f *testing.F) {
 	f.Add(shop)
 	f.Add("domain: &d a b\ndescriptors:\n- &x {key: *d, rate_limit: {unit: year}}\n- <<: *x\n  value: |\n    v\n")
 	f.Fuzz(func(t *testing.T, text string) {
@@ -443,18 +443,18 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-func FuzzMatch(f *testing.F) {
-	set := parse(f, shop)
+func FuzzEnvoyMatch(f *testing.F) {
+	set := parseEnvoy(f, shop)
 	f.Add("user=bob,path=/", "file=img/a,user=", int32(2))
 	f.Add("team=id", "team_id=id", int32(1))
 	f.Fuzz(func(t *testing.T, a, b string, unit int32) {
 		own := &rules.Rate{Count: 1, Unit: rules.Unit(unit)}
-		checkMatch(t, set, set.Match("shop", entries(a), nil))
-		one := set.Match("shop", entries(a), own)
-		other := set.Match("shop", entries(b), own)
+		checkMatch(t, set, set.Match("shop", envoyEntries(a), nil))
+		one := set.Match("shop", envoyEntries(a), own)
+		other := set.Match("shop", envoyEntries(b), own)
 		checkMatch(t, set, one)
 		sameCount := one.Kind == rules.Window && one.Limit == other.Limit && one.Key == other.Key
-		if sameCount && !slices.Equal(entries(a), entries(b)) {
+		if sameCount && !slices.Equal(envoyEntries(a), envoyEntries(b)) {
 			t.Errorf("%q and %q share a count", a, b)
 		}
 	})

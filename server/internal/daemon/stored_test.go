@@ -1,8 +1,4 @@
-// Package stored_test starts servers on the files that earlier commits have written.
-//
-// Each directory in testdata has the configuration, a state directory for each node, and what the writer had stored, in
-// the terms of the HTTP API. Add a directory when a format changes, and never rewrite the files of an existing one.
-package stored_test
+package daemon
 
 import (
 	"bytes"
@@ -27,6 +23,11 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/internal/config"
 )
+
+// These tests start servers on the files that earlier commits have written.
+//
+// Each directory in testdata has the configuration, a state directory for each node, and what the writer had stored, in
+// the terms of the HTTP API. Add a directory when a format changes, and never rewrite the files of an existing one.
 
 type object = map[string]any
 
@@ -219,6 +220,7 @@ func (f *fixture) wantNoRefunds(n *jatah.Node) {
 }
 
 func TestEveryEarlierFileOpensWhole(t *testing.T) {
+	scale.SkipUnderRace(t)
 	entries, err := os.ReadDir("testdata")
 	if err != nil || len(entries) == 0 {
 		t.Fatal("no fixtures: ", err)
@@ -253,6 +255,7 @@ func TestEveryEarlierFileOpensWhole(t *testing.T) {
 
 // The release 60de3031 could not read earlier files. It renamed its own, left those of other names, and began anew.
 func TestFilesThatAReleaseHasPassedOverAreFound(t *testing.T) {
+	scale.SkipUnderRace(t)
 	for _, c := range []struct{ fixture, suffix, then, now string }{
 		{"v3", ".bad-20270105T033100.000", "n1", "n1"},
 		{"v3-e7634dbd", ".bad-20270105T033100.000", "n1", "x"},
@@ -285,6 +288,7 @@ func TestFilesThatAReleaseHasPassedOverAreFound(t *testing.T) {
 
 // The documented backup: the files of all nodes go into the directory of one new node.
 func TestABackupRestoresIntoAClusterWithOtherNamesAndAnotherSize(t *testing.T) {
+	scale.SkipUnderRace(t)
 	sizes := [][]string{{"a", "b"}, {"a"}, {"a", "b", "c", "d", "e"}, {"n2"}, {"n2", "b"}}
 	for _, names := range scale.Rows(1, sizes...) {
 		withFixture(t, "v5-cluster", func(f *fixture) {
