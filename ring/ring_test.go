@@ -285,7 +285,7 @@ func placeAll(t testing.TB, members []string) {
 
 // A node renews no lease while it places the partitions. A circle for each owner would allocate over 100 MB.
 func TestAllBackupsShareOneCircle(t *testing.T) {
-	scale.SkipIfShort(t)
+	scale.SkipIfSmall(t)
 	scale.SkipUnderRace(t)
 	members := names("node", 300)
 	var before, after runtime.MemStats

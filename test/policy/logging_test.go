@@ -6,10 +6,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // A package that finds the default logger by itself would write lines without Jatah's label into an application's log.
 func TestOnlyPackageLoggingUsesTheDefaultLogger(t *testing.T) {
+	scale.SkipIfSmall(t)
 	call := regexp.MustCompile(`(?m)^[^/\n]*\b(slog\.(Default|With|Log|Debug|Info|Warn|Error)(Context|Attrs)?)\(`)
 	mine, _ := listPackages(t)
 	files, _ := filepath.Glob("contrib/*/*.go") // go list omits nested modules

@@ -8,12 +8,15 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // An operator should understand a log line, a finding or a table without knowing the protocol. The test looks at all
 // strings with a space, because a single word is the name of a field or a label. Package operation checks the word
 // "instance", which is wrong only in a cluster of peers.
 func TestTextsForOperatorsUsePlainWords(t *testing.T) {
+	scale.SkipIfSmall(t)
 	jargon := regexp.MustCompile(`(?i)\b(escrow|epoch|voter|in the view|membership view)`)
 	mine, _ := listPackages(t)
 	fset := token.NewFileSet()
