@@ -2,7 +2,7 @@
 //
 // An index holds one value per hash and stores no keys. The caller must compare the key of the value that it gets, and
 // cannot store a second key with the same hash. The package has no lock of its own: the caller serializes writers,
-// except for Index.Add.
+// except for Add.
 package index
 
 import (
