@@ -2,15 +2,6 @@ package spec
 
 import "github.com/jatah-io/jatah/model"
 
-// Mode determines which node decides a request.
-type Mode = model.Mode
-
-// The modes that use escrow.
-const (
-	Auto   = model.Auto
-	Hybrid = model.Hybrid
-)
-
 // UsesEscrow reports whether nodes may get allowances or grants in a mode.
 func UsesEscrow(m model.Mode) bool { return m == model.Auto || m == model.Hybrid }
 
