@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah/core/inspector"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/frontend/bodies"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
@@ -40,7 +41,7 @@ func TestFindingsOverHTTP(t *testing.T) {
 
 func TestConcurrentCallersShareARound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var v doctorRounds
+		var v inspector.Shared[inspect.Diagnosis]
 		var rounds atomic.Int32
 		look := func(ctx context.Context) (inspect.Diagnosis, error) {
 			rounds.Add(1)
@@ -50,14 +51,14 @@ func TestConcurrentCallersShareARound(t *testing.T) {
 		first, leave := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		wg.Go(func() {
-			if found, err := v.join(first, look); !errors.Is(err, context.Canceled) {
+			if found, err := v.Do(first, isRunning, doctorTimeout, look); !errors.Is(err, context.Canceled) {
 				t.Errorf("%+v, %v for who has left", found, err)
 			}
 		})
 		synctest.Wait()
 		for range 40 {
 			wg.Go(func() {
-				if found, err := v.join(t.Context(), look); err != nil || found.Node != "n1" {
+				if found, err := v.Do(t.Context(), isRunning, doctorTimeout, look); err != nil || found.Node != "n1" {
 					t.Errorf("got %+v, %v, want the diagnosis of n1", found, err)
 				}
 			})
@@ -65,7 +66,7 @@ func TestConcurrentCallersShareARound(t *testing.T) {
 		synctest.Wait()
 		leave()
 		wg.Wait()
-		_, err := v.join(t.Context(), look)
+		_, err := v.Do(t.Context(), isRunning, doctorTimeout, look)
 		expect.Equal(t, "error of a later caller", err, nil)
 		expect.Equal(t, "rounds", rounds.Load(), 2)
 	})

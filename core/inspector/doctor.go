@@ -14,7 +14,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/display"
-	"github.com/jatah-io/jatah/internal/lib/chans"
 )
 
 // Each member builds a health report about itself and its links. The node that was asked collects the reports, and
@@ -97,7 +96,7 @@ const doctorTopic = "jatah.doctor"
 // handleDoctor sends this node's health report.
 func (in *Inspector) handleDoctor(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 	begin := time.Now()
-	c, err := in.reports.recent(ctx, in.buildReport)
+	c, err := in.reports.Do(ctx, isRecent, doctorTimeout, in.buildReport)
 	if err != nil {
 		return nil, err
 	}
@@ -119,38 +118,7 @@ func readReport(b []byte) (*healthReport, error) {
 // reportTTL is how long a node reuses its health report. Each one probes all links, so callers must not multiply them.
 const reportTTL = time.Second
 
-// reportCache lets callers at about the same time share one health report. The zero value is ready.
-type reportCache struct {
-	mu   sync.Mutex
-	last *pendingReport
-}
-
-type pendingReport struct {
-	begun  time.Time
-	done   chan struct{}
-	report healthReport // set when done is closed
-}
-
-// recent returns a report that was begun less than reportTTL ago. It starts one if needed.
-func (e *reportCache) recent(ctx context.Context, build func(context.Context) healthReport) (healthReport, error) {
-	e.mu.Lock()
-	x := e.last
-	if x == nil || time.Since(x.begun) >= reportTTL {
-		x = &pendingReport{begun: time.Now(), done: make(chan struct{})}
-		e.last = x
-		go func() { // the report is shared, so one caller's context must not end it
-			ctx, cancel := context.WithTimeout(context.Background(), doctorTimeout)
-			defer cancel()
-			x.report = build(ctx)
-			close(x.done)
-		}()
-	}
-	e.mu.Unlock()
-	if !chans.Receive(ctx, x.done) {
-		return healthReport{}, ctx.Err()
-	}
-	return x.report, nil
-}
+func isRecent(age time.Duration, _ bool) bool { return age < reportTTL }
 
 // maxFindings is how many findings of one check are listed. One fault, such as a closed port, can cause a finding
 // for every pair of members, and those would bury the others.

@@ -93,7 +93,7 @@ func (c *healthReport) compareClock(sent, got time.Time) {
 const maxLinkChecks = 32
 
 // buildReport checks this node and its links.
-func (in *Inspector) buildReport(ctx context.Context) healthReport {
+func (in *Inspector) buildReport(ctx context.Context) (healthReport, error) {
 	c := healthReport{Version: in.parts.Version, Members: []string{in.parts.Name}, Limits: map[string]string{},
 		Defaults: map[string]bool{}, Adopted: map[string]bool{}, Quotas: map[string]string{},
 		Step: time.Since(in.parts.Engine.Now().Time())}
@@ -121,7 +121,7 @@ func (in *Inspector) buildReport(ctx context.Context) healthReport {
 	}
 	c.Findings = slices.Concat(in.unknownNames(), in.missingPlans(), in.suspensions(), in.runChecks())
 	if in.parts.Cluster == nil {
-		return c
+		return c, nil
 	}
 	c.IsInstance = in.parts.IsInstance
 	c.LateOwners = in.LateOwners(time.Now())
@@ -132,7 +132,7 @@ func (in *Inspector) buildReport(ctx context.Context) healthReport {
 	c.Protocol, c.Process = self.Protocol, self.Process()
 	if c.IsInstance {
 		c.Unconnected = in.parts.Cluster.Unconnected()
-		return c
+		return c, nil
 	}
 	if why := in.parts.WhyApart(); why != nil {
 		c.Apart = errtext.Message(why)
@@ -141,7 +141,7 @@ func (in *Inspector) buildReport(ctx context.Context) healthReport {
 	c.Addr = in.parts.Cluster.Addr().String()
 	c.PacketSize = in.parts.Cluster.PacketSize()
 	c.Links, c.Tunnels = in.probeLinks(ctx, v), s.Tunnels
-	return c
+	return c, nil
 }
 
 // unknownNames reports the limits and plans that the middleware has recently failed to find.
@@ -224,11 +224,9 @@ func (in *Inspector) sharedSettings() map[string]string {
 	if in.parts.Engine.Info().WAN {
 		profile = cluster.WAN
 	}
-	yes := func(b bool) string {
-		if b {
-			return "set"
-		}
-		return "not set"
+	stateDir := "not set"
+	if in.parts.State != nil {
+		stateDir = "set"
 	}
 	g := "never"
 	if in.parts.Grace != bucket.Never {
@@ -237,7 +235,7 @@ func (in *Inspector) sharedSettings() map[string]string {
 	return map[string]string{
 		"cluster.grace": g, "cluster.expect": strconv.Itoa(in.parts.Expect), "cluster.profile": profile,
 		"settle":    cmp.Or(in.parts.HandoffTimeout, 2*time.Second).String(),
-		"state_dir": yes(in.parts.State != nil),
+		"state_dir": stateDir,
 	}
 }
 

@@ -257,14 +257,14 @@ func TestManyFindingsOfAKindAreCounted(t *testing.T) {
 // All callers within a second share one examination, even while it runs.
 func TestAnExaminationIsShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var e reportCache
+		var e Shared[healthReport]
 		var made atomic.Int64
-		buildReport := func(context.Context) healthReport {
+		buildReport := func(context.Context) (healthReport, error) {
 			time.Sleep(100 * time.Millisecond)
-			return healthReport{Forwards: uint64(made.Add(1))}
+			return healthReport{Forwards: uint64(made.Add(1))}, nil
 		}
 		ask := func(want uint64) {
-			if c, err := e.recent(t.Context(), buildReport); err != nil || c.Forwards != want {
+			if c, err := e.Do(t.Context(), isRecent, doctorTimeout, buildReport); err != nil || c.Forwards != want {
 				t.Errorf("examination %d, want %d (%v)", c.Forwards, want, err)
 			}
 		}
@@ -279,7 +279,7 @@ func TestAnExaminationIsShared(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		time.Sleep(time.Second)
-		if _, err := e.recent(ctx, buildReport); err == nil {
+		if _, err := e.Do(ctx, isRecent, doctorTimeout, buildReport); err == nil {
 			t.Error("a caller whose time is over waits on")
 		}
 		synctest.Wait()

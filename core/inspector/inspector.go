@@ -41,7 +41,7 @@ type Inspector struct {
 	departures departures
 	handedOff  atomic.Bool // another member has adopted this node's history of denials
 
-	reports   reportCache
+	reports   Shared[healthReport]
 	scaleDown scaleDown
 	checksMu  sync.Mutex
 	checks    []func() []inspect.Finding // from AddChecks
