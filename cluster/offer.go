@@ -14,10 +14,7 @@ import (
 // SetOffer sets what this node tells the other end of each stream, now and when one connects: see [Cluster.Offer] and
 // [Cluster.Instances]. It has at most 16 MiB, and must not be modified afterwards.
 func (c *Cluster) SetOffer(b []byte) {
-	c.mu.Lock()
-	c.offer = b
-	c.mu.Unlock()
-	c.refreshView()
+	c.changeView(func() { c.offer = b })
 }
 
 // Offer returns what a server has passed to [Cluster.SetOffer], or nil if this node has no stream to it. An empty name

@@ -241,10 +241,7 @@ func (n *Network) Close() error {
 
 // linkOpen reports whether packets pass from one address to the other. The lock is held.
 func (n *Network) linkOpen(l *link) bool {
-	if l.cut {
-		return false
-	}
-	return !n.isolated[l.From] && !n.isolated[l.To]
+	return !l.cut && !n.isolated[l.From] && !n.isolated[l.To]
 }
 
 // pathOpen reports whether streams make progress between two addresses: both ways must be open.
