@@ -30,12 +30,16 @@ func (c Config) ImpliedBind() string {
 // that the result does not depend on DNS: every name is remote, except localhost and those below it (RFC 6761).
 func IsRemote(address string) bool {
 	address = strings.TrimSpace(address)
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		host = strings.Trim(address, "[]")
-	}
-	host = strings.TrimSuffix(strings.ToLower(host), ".")
+	host := strings.TrimSuffix(strings.ToLower(HostOf(address)), ".")
 	ip, _ := netip.ParseAddr(host) // the zero Addr is not a loopback address
 	isLoopback := ip.IsLoopback() || host == "localhost" || strings.HasSuffix(host, ".localhost")
 	return address != "" && !isLoopback
+}
+
+// HostOf returns an address without its port and brackets.
+func HostOf(address string) string {
+	if host, _, err := net.SplitHostPort(address); err == nil {
+		return host
+	}
+	return strings.Trim(address, "[]")
 }

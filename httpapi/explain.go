@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/core/inspector"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/frontend/bodies"
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/web"
 	"github.com/jatah-io/jatah/internal/spec"
 )
@@ -91,14 +92,14 @@ func (h *Handler) explanationsOf(key string, all *inspect.Explanations) bodies.E
 	b := bodies.Explanations{
 		Key: inspect.SplitKey(key), Explanations: make([]bodies.Explanation, len(all.Explanations)),
 		More: all.More, Missing: append([]string{}, all.Missing...), Lost: append([]string{}, all.Lost...),
-		DenialsSince: all.DenialsSince.UTC(), Text: all.Text, Suggestions: suggestionsOf(all.Suggestions),
+		DenialsSince: all.DenialsSince.UTC(), Text: all.Text, Suggestions: convert.All(all.Suggestions, suggestionOf),
 	}
 	for i, e := range all.Explanations {
 		b.Explanations[i] = bodies.Explanation{
 			Limit: e.Limit, Key: inspect.SplitKey(e.Key), Verdict: e.Verdict, Algorithm: e.Algorithm,
 			Quota: e.Quota, Source: e.Source, Plan: e.Plan, Shared: e.Shared,
 			Blocked: e.Blocked, DryRun: e.DryRun, InUse: e.InUse, Unresponsive: e.Unresponsive,
-			Remaining: e.Remaining, Burst: e.Burst, Spent: e.Spent, Held: e.Held, Rates: rateUsagesOf(e.Rates),
+			Remaining: e.Remaining, Burst: e.Burst, Spent: e.Spent, Held: e.Held, Rates: convert.All(e.Rates, rateUsageOf),
 			RetryAfter: web.Millis{Duration: e.RetryAfter}, ResetAfter: web.Millis{Duration: e.ResetAfter},
 			LastDenied: e.LastDenied.UTC(), LastCost: e.LastCost, Denials: e.Denials, Text: e.Text,
 		}

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
+
+	"github.com/jatah-io/jatah/core"
 )
 
 // proxyHeaders lists the headers that reveal a proxy.
@@ -23,7 +25,7 @@ func notOnLoopback(r *http.Request) *problem {
 	case !local.IP.IsLoopback():
 		why = "it arrived at " + local.String()
 	case isForeignHost(r.Host):
-		why = "it uses the host name " + quote(hostOf(r.Host))
+		why = "it uses the host name " + quote(core.HostOf(r.Host))
 	default:
 		return nil
 	}
@@ -36,7 +38,7 @@ func notOnLoopback(r *http.Request) *problem {
 // isForeignHost reports whether a Host header has a name that somebody else may control. A web page can call a loopback
 // port by making its own name resolve to 127.0.0.1 (DNS rebinding), but the browser then sends that name.
 func isForeignHost(host string) bool {
-	name, _, _ := strings.Cut(strings.ToLower(hostOf(host)), "%") // without the zone of an IPv6 address
+	name, _, _ := strings.Cut(strings.ToLower(core.HostOf(host)), "%") // without the zone of an IPv6 address
 	isLocalhost := name == "localhost" || strings.HasSuffix(name, ".localhost")
 	return name != "" && !isLocalhost && !isAddress(name)
 }
@@ -45,10 +47,10 @@ func isForeignHost(host string) bool {
 func notLocal(r *http.Request) *problem {
 	why := ""
 	switch {
-	case !isLoopback(hostOf(r.RemoteAddr)):
+	case !isLoopback(core.HostOf(r.RemoteAddr)):
 		why = "it comes from another machine"
 	case isForeignHost(r.Host):
-		why = "it uses the host name " + quote(hostOf(r.Host)) + " and not an address or localhost"
+		why = "it uses the host name " + quote(core.HostOf(r.Host)) + " and not an address or localhost"
 	case !r.ProtoAtLeast(1, 1):
 		why = "it uses HTTP/1.0, as the proxy_pass of nginx does"
 	case fromAnotherUser(r):
@@ -67,14 +69,6 @@ func notLocal(r *http.Request) *problem {
 			why +
 			". Call http://127.0.0.1 on that machine, or give the node a tokens_file and send a token with the role " +
 			"admin. To open admin calls to everybody, set insecure_admin."}
-}
-
-// hostOf is an address without its port and brackets.
-func hostOf(addr string) string {
-	if host, _, err := net.SplitHostPort(addr); err == nil {
-		return host
-	}
-	return strings.Trim(addr, "[]")
 }
 
 func isAddress(host string) bool {

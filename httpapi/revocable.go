@@ -22,13 +22,13 @@ func (h *Handler) revocable(need Role, serve http.HandlerFunc) http.HandlerFunc 
 	}
 }
 
-// set replaces the access rules.
-func (g *gatekeeper) set(a Access) {
+// SetAccess replaces the access rules. It ends the dashboard streams of callers that have lost their access.
+func (h *Handler) SetAccess(a Access) {
 	if a.Tokens != nil && a.Tokens.set().HasScoped() {
-		g.scoped.Store(true) // before such a token can admit a request
+		h.gate.scoped.Store(true) // before such a token can admit a request
 	}
-	g.access.Store(&a)
-	for recheck := range g.watching.Range {
+	h.gate.access.Store(&a)
+	for recheck := range h.gate.watching.Range {
 		(*recheck.(*func()))()
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+
+	"github.com/jatah-io/jatah/internal/display"
 )
 
 // Change describes an administrative change, for the audit log.
@@ -34,11 +36,7 @@ type actorKey struct{}
 
 // WithActor returns a context that names who makes a change. It cuts a long name, and makes it printable.
 func WithActor(ctx context.Context, who string) context.Context {
-	who = Printable(who)
-	if len(who) > maxActor {
-		who = strings.Clone(strings.ToValidUTF8(who[:maxActor], ""))
-	}
-	return context.WithValue(ctx, actorKey{}, who)
+	return context.WithValue(ctx, actorKey{}, display.Truncate(Printable(who), maxActor))
 }
 
 // Actor returns the name that WithActor gave. Without one, it names the program that runs the node.

@@ -1,6 +1,7 @@
 package bans
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -134,14 +135,6 @@ func (entry *banEntry) rank(now clock.Instant) rank {
 // less reports whether r should be evicted before o. Keys that are not banned go first, ordered by steps, denials
 // and age. Among banned keys, the shorter ban goes first.
 func (r rank) less(o rank) bool {
-	if r.until != o.until {
-		return r.until < o.until
-	}
-	if r.level != o.level {
-		return r.level < o.level
-	}
-	if r.denials != o.denials {
-		return r.denials < o.denials
-	}
-	return r.quietSince < o.quietSince
+	return cmp.Or(cmp.Compare(r.until, o.until), cmp.Compare(r.level, o.level), cmp.Compare(r.denials, o.denials),
+		cmp.Compare(r.quietSince, o.quietSince)) < 0
 }

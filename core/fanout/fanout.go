@@ -283,11 +283,8 @@ const maxErrorText = 1000
 // Serve handles a request from another member. Use it as cluster.Events.Call.
 func (ts *Topics) Serve(ctx context.Context, from string, b []byte) ([]byte, error) {
 	name, request, ok := decodeRequest(b)
-	if !ok {
-		return []byte{byte(statusUnknown)}, nil
-	}
-	t, ok := lazymap.Load(&ts.byName, name)
-	if !ok {
+	t, known := lazymap.Load(&ts.byName, name)
+	if !ok || !known {
 		return []byte{byte(statusUnknown)}, nil
 	}
 	select {

@@ -36,9 +36,10 @@ func (in *Inspector) NoteChange(ctx context.Context, c audit.Change) {
 		what = append(what, "limit "+strconv.Quote(c.Limit))
 	}
 	if c.Key != "" {
-		key := quoteKey(c.Key)
-		attributes = append(attributes, "key", audit.Printable(strings.Join(inspect.SplitKey(c.Key), " ")))
-		what = append(what, "key "+display.Truncate(key, maxKeyText))
+		keyParts := inspect.SplitKey(c.Key)
+		quoted := strings.Join(convert.All(keyParts, strconv.Quote), " ")
+		attributes = append(attributes, "key", audit.Printable(strings.Join(keyParts, " ")))
+		what = append(what, "key "+display.Truncate(quoted, maxKeyText))
 	}
 	if c.Text != "" {
 		attributes = append(attributes, "what", audit.Printable(c.Text))
@@ -53,11 +54,6 @@ func (in *Inspector) NoteChange(ctx context.Context, c audit.Change) {
 	if in.parts.Cluster != nil {
 		in.changes.send(in.parts, e)
 	}
-}
-
-// quoteKey puts each part of a key in quotes.
-func quoteKey(key string) string {
-	return strings.Join(convert.All(inspect.SplitKey(key), strconv.Quote), " ")
 }
 
 // changeEvent is the event of a change, as it travels to the other members.

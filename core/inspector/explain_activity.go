@@ -125,10 +125,7 @@ func lowerParts(key string) []string {
 	if !ok {
 		parts = []string{key}
 	}
-	for i := range parts {
-		parts[i] = strings.ToLower(parts[i])
-	}
-	return parts
+	return convert.All(parts, strings.ToLower)
 }
 
 // containsAny reports whether a key contains all parts of one of the texts.

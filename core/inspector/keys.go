@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/display"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/cidr"
 	"github.com/jatah-io/jatah/internal/lib/keyscan"
 	"github.com/jatah-io/jatah/internal/lib/wire"
@@ -100,9 +101,7 @@ func (in *Inspector) scanWhole(ctx context.Context, q scanRequest) (clusterScan,
 		if s.Whole {
 			return s, nil
 		}
-		select {
-		case <-time.After(keysRetryDelay):
-		case <-ctx.Done():
+		if !chans.Sleep(ctx.Done(), keysRetryDelay) {
 			why := "keys are moving"
 			if in.Info().Lease == 0 {
 				why = "no leader responds"

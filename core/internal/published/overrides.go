@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/display"
 	"github.com/jatah-io/jatah/internal/lib/cidr"
 	"github.com/jatah-io/jatah/internal/lib/replicated"
 	"github.com/jatah-io/jatah/internal/lib/wire"
@@ -45,14 +46,8 @@ func (o *Override) Compare(other *Override) int {
 	if order := strings.Compare(cmp.Or(o.Key, o.Prefix), cmp.Or(other.Key, other.Prefix)); order != 0 {
 		return order
 	}
-	order := cmp.Or(strings.Compare(o.Key, other.Key), strings.Compare(spec.Kind(o.Block), spec.Kind(other.Block)))
-	switch {
-	case order != 0 || o.Timed() == other.Timed():
-		return order
-	case o.Timed():
-		return 1
-	}
-	return -1
+	return cmp.Or(strings.Compare(o.Key, other.Key), strings.Compare(spec.Kind(o.Block), spec.Kind(other.Block)),
+		display.TrueFirst(!o.Timed(), !other.Timed()))
 }
 
 // ownMemory estimates the bytes that the override takes on each node: in the register, in Overrides and in the engine.

@@ -86,8 +86,7 @@ func (f *doctorFlags) examine(ctx context.Context) (*diagnosis, error) {
 	err := d.query(ctx, &f.node)
 	switch {
 	case err == nil && cfg != nil && d.Node != "":
-		err = d.predictReload(ctx, &f.node, cfg)
-		return d, err
+		return d, d.predictReload(ctx, &f.node, cfg)
 	case err == nil:
 	case f.config == "" || f.node.given:
 		return nil, err

@@ -39,10 +39,8 @@ type exitError struct {
 func (e exitError) Error() string { return fmt.Sprintf("exit code %d: %v", e.code, e.err) }
 
 // Main runs the command that the arguments of the process name, and returns its exit code.
-func Main() int { return MainWithEnvoy(nil) }
-
-// MainWithEnvoy is [Main] for a program that can open the Envoy port.
-func MainWithEnvoy(envoy daemon.NewEnvoy) int {
+// envoy is nil in a program that cannot open the Envoy port.
+func Main(envoy daemon.NewEnvoy) int {
 	cmd, err := newRoot(envoy).ExecuteContextC(signals())
 	return report(cmd, err)
 }
@@ -64,14 +62,12 @@ func signals() context.Context {
 // report prints the error of a command, and returns the exit code for it.
 func report(cmd *cobra.Command, err error) int {
 	w := cmd.ErrOrStderr()
-	var (
-		exit     exitError
-		problems config.Problems
-	)
+	exit, isExit := errors.AsType[exitError](err)
+	problems, _ := errors.AsType[config.Problems](err)
 	switch {
 	case err == nil:
 		return 0
-	case errors.As(err, &exit):
+	case isExit:
 		if exit.err != nil {
 			fmt.Fprintf(w, "jatah: %s\n", printableLines(exit.err.Error()))
 		}
@@ -79,7 +75,7 @@ func report(cmd *cobra.Command, err error) int {
 	case errors.As(err, new(usageError)):
 		fmt.Fprintf(w, "%s: %s\nsee: %[1]s -h\n", cmd.CommandPath(), printableLines(err.Error()))
 		return exitUsage
-	case errors.As(err, &problems) && len(problems) > 1:
+	case len(problems) > 1:
 		// One line for each error. Without a prefix, editors can jump to the places.
 		fmt.Fprintln(w, printableLines(err.Error()))
 	default:

@@ -223,8 +223,7 @@ func (s *Sources) Config() (Config, error) {
 
 // InFile reports whether a field's final value comes from the configuration file. Call it after Config.
 func (s *Sources) InFile(path string) bool {
-	at, ok := s.fieldAt[path]
-	return ok && at.layer == inFile
+	return s.fieldAt[path].layer == inFile
 }
 
 // Path returns the path of the configuration file, or "".

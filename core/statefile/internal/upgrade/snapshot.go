@@ -2,6 +2,7 @@ package upgrade
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 
@@ -39,7 +40,7 @@ func rewriteSnapshot(payload *io.SectionReader, to io.Writer, change func(*recor
 		return rewriteWhole(payload, to, change)
 	}
 	if format < snapshotWithMarks || format > snapshotVersion {
-		return errUnknown("a snapshot", format)
+		return fmt.Errorf("it has a snapshot of version %d, which this program cannot upgrade", format)
 	}
 	var header snapshotHeader
 	in.Group(func(in *wire.Reader) {

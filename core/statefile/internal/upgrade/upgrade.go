@@ -8,10 +8,7 @@
 // written for the tests. Never change a step that was released.
 package upgrade
 
-import (
-	"fmt"
-	"io"
-)
+import "io"
 
 // Losses counts what a file had that has no counterpart any more, by a description for the log.
 type Losses map[string]int
@@ -34,8 +31,4 @@ func State(version int, payload *io.SectionReader, to io.Writer, lost Losses) er
 		}
 		return true
 	})
-}
-
-func errUnknown(what string, version uint64) error {
-	return fmt.Errorf("it has %s of version %d, which this program cannot upgrade", what, version)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah/server/internal/daemon"
 )
 
-func main() { os.Exit(cli.MainWithEnvoy(newService)) }
+func main() { os.Exit(cli.Main(newService)) }
 
 type service struct{ *envoy.Server }
 

@@ -157,10 +157,7 @@ func (w *window) add(e *Entry) error {
 // release emits the n oldest entries.
 func (w *window) release(n int) error {
 	slices.SortFunc(w.held, func(a, b held) int {
-		if a.time != b.time {
-			return cmp.Compare(a.time, b.time)
-		}
-		return cmp.Compare(a.order, b.order)
+		return cmp.Or(cmp.Compare(a.time, b.time), cmp.Compare(a.order, b.order))
 	})
 	for _, h := range w.held[:n] {
 		w.released = h.time

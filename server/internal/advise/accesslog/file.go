@@ -57,8 +57,7 @@ func open(s Source, p *parser) (*file, error) {
 		}
 	}
 	f.in = bufio.NewReaderSize(plaintext.NewReader(plain), bufferSize)
-	err = f.fill()
-	return f, err
+	return f, f.fill()
 }
 
 func (f *file) done() bool { return len(f.queue) == 0 }
