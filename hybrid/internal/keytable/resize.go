@@ -65,7 +65,7 @@ func (t *Table) ensureCapacity(size, kindBytes int, force bool) bool {
 	}
 	bytes, slots := 0, len(t.index)
 	if !t.fits(size) {
-		bytes = t.growthFor(size)
+		bytes = t.growthFor(size, max(steps, t.spare()))
 	}
 	reindexes := !t.indexFits()
 	if reindexes {

@@ -68,6 +68,17 @@ func TestAFloodEndsAtTheBoundAndItsMemoryGoesBack(t *testing.T) {
 	}
 }
 
+// The spare capacity of a nearly full node must not take the reserve of the fallback.
+func TestAFrugalTableGrowsInSmallSteps(t *testing.T) {
+	b := budget.New(0, 600_000)
+	table := fill(New(b, budget.Records), 9000)
+	for i := 9000; i < 11_000; i++ {
+		if table.Put(user(i), true); !b.Frugal() || table.capacity-table.used > table.used/tight+minBlock {
+			t.Fatalf("%d bytes for entries of %d, and %d in the budget", table.capacity, table.used, b.Bytes())
+		}
+	}
+}
+
 func TestCountAsMovesBytesAndKeys(t *testing.T) {
 	b := budget.New(1, 0)
 	table := fill(New(b, budget.Backups), 10)
