@@ -86,7 +86,8 @@ func (f *doctorFlags) examine(ctx context.Context) (*diagnosis, error) {
 	err := d.query(ctx, &f.node)
 	switch {
 	case err == nil && cfg != nil && d.Node != "":
-		return d, d.predictReload(ctx, &f.node, cfg)
+		err = d.predictReload(ctx, &f.node, cfg)
+		return d, err
 	case err == nil:
 	case f.config == "" || f.node.given:
 		return nil, err

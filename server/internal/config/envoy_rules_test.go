@@ -301,8 +301,9 @@ descriptors:
   - {key: k, value: "", rate_limit: {unit: year, requests_per_unit: 3}, detailed_metric: yes}
 `)
 	for value, want := range map[string]rules.Rate{
-		"007": {1000, rules.Minute}, "True": {1000, rules.Minute}, "hex": {16, rules.Minute},
-		"none": {0, rules.Week}, "free": {}, "7": {3, rules.Year},
+		"007": {Count: 1000, Unit: rules.Minute}, "True": {Count: 1000, Unit: rules.Minute},
+		"hex": {Count: 16, Unit: rules.Minute}, "none": {Unit: rules.Week}, "free": {},
+		"7": {Count: 3, Unit: rules.Year},
 	} {
 		if m := set.Match("5", envoyEntries("k="+value), nil); m.Count != want.Count || m.Unit != want.Unit {
 			t.Errorf("%s: %+v, want %+v", value, m, want)

@@ -57,7 +57,8 @@ func open(s Source, p *parser) (*file, error) {
 		}
 	}
 	f.in = bufio.NewReaderSize(plaintext.NewReader(plain), bufferSize)
-	return f, f.fill()
+	err = f.fill()
+	return f, err
 }
 
 func (f *file) done() bool { return len(f.queue) == 0 }
