@@ -60,7 +60,8 @@ func (t *Table) spare() int {
 // false if the budget is exhausted.
 func (t *Table) ensureCapacity(size, kindBytes int, force bool) bool {
 	hasManyHoles := !t.fits(size) && t.holes() > t.liveBytes/t.spare()
-	if hasManyHoles || t.hasManyDeadKinds() || t.isScattered() && !t.indexFits() { // a compaction renews the index too
+	mergesBlocks := t.isScattered() && !t.indexFits() // a compaction renews the index too
+	if hasManyHoles || mergesBlocks || t.hasManyDeadKinds() {
 		t.compact()
 	}
 	bytes, slots := 0, len(t.index)
