@@ -101,6 +101,24 @@ func TestLargeRecords(t *testing.T) {
 	}
 }
 
+// Empty blocks stand in for the 2 GiB of records that it would take to get there.
+func TestATableWithoutPlacesKeepsItsKeys(t *testing.T) {
+	table := fill(New(nil, budget.Records), 10)
+	table.blocks = append(table.blocks, make([][]byte, maxBlocks/2-1-len(table.blocks))...)
+	expect.Equal(t, "a new key in the last block is stored", table.Put(user(10), false), true)
+	expect.Equal(t, "a new key after that is stored", table.Put(user(11), false), false)
+	expect.Equal(t, "a forced key is stored", table.Put(user(12), true), true)
+	grown := user(0)
+	grown.Data = make([]byte, 2*maxBlock)
+	expect.Equal(t, "a record that has to move is stored", table.Put(grown, false), true)
+	for _, want := range []*Record{grown, user(9), user(10), user(12)} {
+		var got Record
+		if table.Get(want.Table, want.Key, &got); !reflect.DeepEqual(&got, want) {
+			t.Errorf("%s is lost", want.Key)
+		}
+	}
+}
+
 func TestRecordsAtTheBoundsOfAShortHeader(t *testing.T) {
 	table := New(nil, budget.Records)
 	var all []Record
