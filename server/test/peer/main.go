@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log"
@@ -37,6 +38,7 @@ func serve(path string) error {
 	if err != nil {
 		return err
 	}
+	file.Node.StateDir = cmp.Or(file.Node.StateDir, "none") // a server's file reads "none" as no directory
 	file.Node.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil))
 	node, err := limitsfile.Start(context.Background(), jatah.Config(file.Node), path)
 	if err != nil {

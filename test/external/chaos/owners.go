@@ -11,8 +11,12 @@ import (
 	"github.com/jatah-io/jatah/ring"
 )
 
-// allOwn is the largest number of peers among which none is a standby.
-const allOwn = 5
+const (
+	allOwn       = 5 // the largest number of peers among which none is a standby
+	fewestOwners = 3 // of a cluster with standbys
+)
+
+func (c *cluster) hasStandbys() bool { return c.peers && c.stateful > allOwn }
 
 // roles says who owns keys and who leads, by the indexes of the regular nodes.
 type roles struct {
@@ -59,8 +63,8 @@ func (c *cluster) ring(ctx context.Context) (*ring.Ring, error) {
 		return nil, err
 	}
 	least, most := c.stateful, c.stateful
-	if c.peers && c.stateful > allOwn {
-		least, most = 3, allOwn
+	if c.hasStandbys() {
+		least, most = fewestOwners, allOwn
 	}
 	if len(r.owners) < least || len(r.owners) > most {
 		return nil, fmt.Errorf("%d nodes own keys, and not %d to %d", len(r.owners), least, most)

@@ -129,6 +129,7 @@ func (r *run) prepare(ctx context.Context, dir string) error {
 	r.c, c.peers = c, r.o.Peers
 	for _, n := range c.nodes {
 		n.hasCPULimit = r.o.CPULimit
+		n.isDiskless = c.hasStandbys() && n.index >= fewestOwners // each peer with a state directory owns keys
 	}
 	loaded := c.nodes
 	if r.o.Soak > 0 {
