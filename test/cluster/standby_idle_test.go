@@ -120,6 +120,7 @@ func TestSleepingStandbysDelayNoFailover(t *testing.T) {
 // No request wakes a standby that is promoted in an idle cluster, but an owner needs its tick for its backups.
 func TestAPromotedStandbyIsAwakeAtOnce(t *testing.T) {
 	scale.SkipIfSmall(t)
+	testnode.NeedUDP(t, "without proof of the crash, the silence of the owner wakes the standbys first")
 	inService(t, func(s *podService) {
 		standbys := s.startAsleep()
 		s.kill(slices.DeleteFunc(s.owners(), (*pod).leads)[0])
