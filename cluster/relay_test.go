@@ -109,6 +109,29 @@ func TestAFailedLinkIsRelayedUntilItHeals(t *testing.T) {
 	}
 }
 
+// Over the direction that works, each packet also arrives directly. The second responses must not look like overload,
+// which would keep the requests that the failure has lost from being retransmitted.
+func TestLostRequestsFollowSoonAfterTheRelay(t *testing.T) {
+	for name, cut := range map[string][2]int{"requests": {1, 2}, "responses": {2, 1}} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, w *world) {
+				nodes, _ := w.logged(3)
+				n1 := nodes[0]
+				w.net.Cut(at(cut[0]), at(cut[1]))
+				var results []<-chan result
+				for i := range 20 { // more than the budget of retransmissions
+					results = append(results, n1.request("n2", fmt.Sprint("request ", i)))
+				}
+				var longest time.Duration
+				for _, r := range results {
+					longest = max(longest, (<-r).took)
+				}
+				expect.InRange(t, "the longest request", longest, time.Second, 5*time.Second)
+			})
+		})
+	}
+}
+
 func TestAFailedRelayIsReplaced(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		nodes, _ := w.logged(4)

@@ -13,11 +13,13 @@ const (
 func (e *Endpoint) lag() time.Duration { return time.Until(*e.lagsUntil.Load()) }
 
 // noteLateResponse handles a response whose request has already finished.
-func (p *Peer) noteLateResponse(refutesTest bool) {
+func (p *Peer) noteLateResponse(via hop, refutesTest bool) {
 	now := time.Now()
+	// A relay doubles the packets wherever the direct link works, so a second response then shows no overload.
+	isDoubled := via == hopFromRelay || p.Relay() != nil
 	p.calls.mu.Lock()
 	defer p.calls.mu.Unlock()
-	overloaded := p.calls.budget.Needless(p.clock(now))
+	overloaded := !isDoubled && p.calls.budget.Needless(p.clock(now))
 	if refutesTest || overloaded && p.udpWorks.Load() {
 		p.e.lagsUntil.Store(new(now.Add(lagLasts)))
 	}
