@@ -156,6 +156,47 @@ func TestAGrantIsRecalledFromAThrottledHolder(t *testing.T) {
 	asker.passes(900 - taken)
 }
 
+// A holder that runs again returns its grant, and asks for the next one at its tick. That may be before the take that
+// has caused the recall is retried.
+func TestRecalledTokensWaitForAThrottledTake(t *testing.T) {
+	for _, freeze := range []time.Duration{50 * ms, 85 * ms} {
+		for phases := range time.Duration(25) {
+			home, asker, holder := withCPULimits(t, granting(), theOwner, theBackup, theThird)
+			left := 900 - holder.obtainGrant()
+			holder.throttle(freeze, 0)
+			asker.throttle(freeze, ms/10+phases%5*20*ms)
+			home.throttle(freeze, phases/5*20*ms)
+			var d Decision
+			asker.take("k", left, func(result Decision) { d = result })
+			home.w.sleep(sec)
+			what := fmt.Sprintf("run %d with stops of %v", int(phases), freeze)
+			expect.Equal(t, what, d, Decision{OK: true, Source: model.SourceOwner}, onlyOutcome)
+		}
+	}
+}
+
+// A refund that may fill a key up recalls its grants, but no take waits for those tokens.
+func TestCPULimitsDoNotLengthenThePauseAfterARefund(t *testing.T) {
+	_, a, b := withCPULimits(t, ruledBy("10000/s,burst=200"), theOwner, theBackup, theThird)
+	const takes = 2000
+	local := 0
+	for i := range takes {
+		u := []user{a, b}[i%2]
+		u.after(time.Duration(i)*ms, func() {
+			u.take("k", 1, func(d Decision) {
+				if d.OK && d.Source == model.SourceLocal {
+					local++
+				}
+			})
+		})
+	}
+	for range 4 {
+		a.w.sleep(sec / 2)
+		a.refund(20)
+	}
+	expect.InRange(t, "local takes", local, takes*9/10, takes)
+}
+
 // Each step of a recall may take a period.
 func TestThrottlingAtAllNodesCostsNoToken(t *testing.T) {
 	scale.SkipIfQuick(t)
