@@ -105,7 +105,7 @@ func TestCommandsExist(t *testing.T) {
 func TestCommandsInProseExist(t *testing.T) {
 	eachPage(t, func(t *testing.T, p page) {
 		// Upgrade steps name the commands and flags that are gone.
-		if p.path == "CHANGELOG.md" || p.path == "docs/how-to/upgrade.md" {
+		if p.path == "CHANGELOG.md" {
 			return
 		}
 		for _, span := range codeSpan.FindAllString(p.prose, -1) {

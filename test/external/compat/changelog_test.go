@@ -31,24 +31,18 @@ func parseSteps(changelog, commit string) (all steps) {
 	return all
 }
 
-// stepFiles have the upgrade steps: the changelog those from the last release, and the guide those from older ones.
-var stepFiles = []string{"CHANGELOG.md", "docs/how-to/upgrade.md"}
-
 func upgradeSteps(t *testing.T) steps { return stepsFrom(t, release) }
 
-func stepsFrom(t *testing.T, commit string) (all steps) {
-	for _, file := range stepFiles {
-		all = append(all, parseSteps(current.read(t, file), commit)...)
-	}
-	return all
+func stepsFrom(t *testing.T, commit string) steps {
+	return parseSteps(current.read(t, "CHANGELOG.md"), commit)
 }
 
-// The steps from a release move to the guide at the next release, and must not get lost on the way.
+// A user may come from any release, so the changelog keeps the steps from all of them.
 func TestEveryOlderReleaseKeepsItsSteps(t *testing.T) {
 	commits := strings.Fields(current.read(t, ".ci/releases"))
 	for _, commit := range commits[:len(commits)-1] {
 		if short := commit[:len(release)]; strings.Join(stepsFrom(t, short), "") == "" {
-			t.Errorf("none of %q has a section \"Upgrade from %s\"", stepFiles, short)
+			t.Errorf("the changelog has no section \"Upgrade from %s\"", short)
 		}
 	}
 }
