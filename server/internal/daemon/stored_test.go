@@ -227,7 +227,7 @@ func TestEveryEarlierFileOpensWhole(t *testing.T) {
 	}
 	for _, e := range slices.DeleteFunc(entries, func(e os.DirEntry) bool { return !e.IsDir() }) {
 		t.Run(e.Name(), func(t *testing.T) {
-			if !slices.Contains([]string{"v2", "v3", "v4", "v5", "v5-e966ea03-cluster"}, e.Name()) {
+			if !slices.Contains([]string{"v2", "v3", "v4", "v5", "v5-e2ed35ad-cluster"}, e.Name()) {
 				scale.SkipIfSmall(t) // those cover each format, and a cluster
 			}
 			t.Parallel()
