@@ -78,13 +78,13 @@ func TestWhenAFailedMemberIsForgotten(t *testing.T) {
 	}
 }
 
-// A former release knows neither the proof nor the former size, and remembers a member until it is told to forget.
+// A node that lacks the proof remembers a member until it is told to forget.
 func TestAReportWithoutProofDoesNotBringAReplacedMemberBack(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, _, n3 := w.three()
 		time.Sleep(5 * time.Second)
 		report := wire.Marshal(&sharedState{
-			Lost: []sharedLost{{Name: "n3", Addr: n3.addr, Incarnation: n3.inc, Age: 2 * leftRetention}}})
+			Lost: []sharedLost{{Name: "n3", Addr: n3.addr, Incarnation: n3.inc, Age: 2 * leftRetention, FormerSize: 3}}})
 		w.crash(n3)
 		n1.Dead(t.Context(), "n3", process(n3.inc))
 		w.start(4, w.config("n4"))

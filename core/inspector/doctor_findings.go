@@ -187,7 +187,7 @@ func (w *review) checkLimits() {
 			w.checkOutvoted(limit, digest, who, groups)
 		} else if len(groups) > 1 {
 			ways := convert.All(groups, func(nodes []string) string {
-				return display.List(nodes) + w.reports[nodes[0]].quotaText(limit)
+				return fmt.Sprintf("%s (%s)", display.List(nodes), w.reports[nodes[0]].Quotas[limit])
 			})
 			w.limitsDiffer(limit, who, groups,
 				fmt.Sprintf("The limit %s is not defined the same on all nodes: one way on %s. Except in split mode, each "+

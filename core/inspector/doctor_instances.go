@@ -94,9 +94,9 @@ func (w *review) checkOutvoted(limit, adopted string, nodes []string, groups [][
 		// This explains their waits, for which checkWaits would blame the limit's settings.
 		w.waits = slices.DeleteFunc(w.waits, func(r waitReport) bool { return r.Limit == limit })
 		w.limitsDiffer(limit, outvoted, groups,
-			fmt.Sprintf("The servers have adopted the limit %s%s from the instances' code, but it is defined differently "+
-				"on %s: %s. Except in split mode, requests there wait for a server, which enforces its definition until "+
-				"most instances have another.", limit, w.reports[w.stateful()[0]].quotaText(limit),
+			fmt.Sprintf("The servers have adopted the limit %s (%s) from the instances' code, but it is defined "+
+				"differently on %s: %s. Except in split mode, requests there wait for a server, which enforces its "+
+				"definition until most instances have another.", limit, w.reports[w.stateful()[0]].Quotas[limit],
 				display.Plural(len(outvoted), "instance"), display.List(outvoted)),
 			"Update those instances, or rename their limit if they belong to another service.")
 	}

@@ -58,17 +58,9 @@ type healthReport struct {
 
 	Flooded  string            // see inspect.MemoryStats
 	IsServer bool              `json:",omitempty"` // it is stateful, and not embedded
-	Quotas   map[string]string `json:",omitempty"` // of the Limits, as text; a former release has none
+	Quotas   map[string]string `json:",omitempty"` // of the Limits, as text
 
 	ahead, uncertainty time.Duration // how far its clock is ahead of this node's, and the uncertainty
-}
-
-// quotaText returns the quota of a limit in brackets, or "" if the node has not reported it.
-func (c *healthReport) quotaText(limit string) string {
-	if c.Quotas[limit] == "" {
-		return ""
-	}
-	return " (" + c.Quotas[limit] + ")"
 }
 
 // link is one stateful member as another sees it.

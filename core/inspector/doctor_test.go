@@ -176,8 +176,6 @@ func TestADifferentLimitIsANoteOnlyDuringADeployment(t *testing.T) {
 		}
 		return r
 	}
-	formerRelease := node("peer", "5/s", old)
-	formerRelease.Quotas = nil
 	adopter := node("adopter", "5/s", old)
 	type nodes = []*healthReport
 	for name, c := range map[string]struct {
@@ -187,8 +185,7 @@ func TestADifferentLimitIsANoteOnlyDuringADeployment(t *testing.T) {
 	}{
 		"a canary": {nodes{node("peer", "5/s", old), node("peer", "9/s", young)}, true,
 			"n1 (5/s), another on n2 (9/s) ... owner (n1), until ... deployment"},
-		"beside a former release": {nodes{formerRelease, node("peer", "9/s", young)}, true, "n1, another on n2 (9/s)"},
-		"a forgotten canary":      {nodes{node("peer", "5/s", old), node("peer", "9/s", old)}, false, "same definition"},
+		"a forgotten canary": {nodes{node("peer", "5/s", old), node("peer", "9/s", old)}, false, "same definition"},
 		"a deployment beside one": {nodes{node("peer", "5/s", old), node("peer", "9/s", old), node("peer", "7/s", young)},
 			false, "same definition"},
 		"a new limit":     {nodes{node("peer", "", old), node("peer", "9/s", young)}, true, "not on n1 ... deployment"},

@@ -58,7 +58,7 @@ func TestANodeThatDoesNotSayMaySaveItsState(t *testing.T) {
 	col := New(p)
 	expect.Equal(t, "a node without a directory", col.SavesNothing(t.Context()), true)
 	p.Topics.Handle(unsavedTopic, nil)
-	expect.Equal(t, "an older node", col.SavesNothing(t.Context()), false)
+	expect.Equal(t, "a node that does not answer", col.SavesNothing(t.Context()), false)
 }
 
 func TestStatsThatCannotBe(t *testing.T) {

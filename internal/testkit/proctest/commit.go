@@ -41,12 +41,17 @@ func BuildCommit(t *testing.T, root, commit string, programs ...string) (dir str
 	return dir
 }
 
-// BuildLastRelease builds jatah from the last commit of .ci/releases, and returns the program.
-func BuildLastRelease(t *testing.T, root string) string {
+// LastRelease returns the last commit of .ci/releases.
+func LastRelease(t *testing.T, root string) string {
 	list, err := os.ReadFile(filepath.Join(root, ".ci", "releases"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	releases := strings.Fields(string(list))
-	return filepath.Join(BuildCommit(t, root, releases[len(releases)-1], "./cmd/jatah"), "jatah")
+	return releases[len(releases)-1]
+}
+
+// BuildLastRelease builds jatah from the [LastRelease], and returns the program.
+func BuildLastRelease(t *testing.T, root string) string {
+	return filepath.Join(BuildCommit(t, root, LastRelease(t, root), "./cmd/jatah"), "jatah")
 }

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -141,5 +142,21 @@ func TestABuildWithUnreadableMetadataIsRecognized(t *testing.T) {
 	}
 	if log := current.Log(); !expect.InOrder(log, "rejected an incompatible node ... "+says) {
 		t.Errorf("the server does not name the versions:\n%s", log)
+	}
+}
+
+// Nothing refuses the release before the last, because it has the same protocol version and places keys alike. So it
+// must count right for a user who skips a release, both as a server and as an instance.
+func TestASkippedReleaseNeverJoinsAndMiscounts(t *testing.T) {
+	needProcesses(t)
+	const commit = "e966ea03443928bde58f4cae9815983565cc1dea"
+	old := filepath.Join(proctest.BuildCommit(t, "../../..", commit, "./cmd/jatah"), "jatah")
+	u := newMixedCluster(t, proctest.Addresses(t, 3), 2)
+	u.startAll(old)
+	u.roll(binary)
+	u.roll(old)
+	u.wantSmallQuotasExact()
+	for i := range slices.Backward(u.nodes) {
+		u.stop(i)
 	}
 }

@@ -115,8 +115,7 @@ func TestAClusterFormsBehindTheProxiesOfAMesh(t *testing.T) {
 	}
 }
 
-// The last release neither sends nor skips the padding. Without UDP, each version dials and accepts tunnels, probes,
-// the streams of instances and splices.
+// Without UDP, each version dials and accepts tunnels, probes, the streams of instances and splices.
 func TestTheLastReleaseConnectsInBothDirections(t *testing.T) {
 	besideOthers(t)
 	old, addresses := proctest.BuildLastRelease(t, "../../.."), proctest.Addresses(t, 6)

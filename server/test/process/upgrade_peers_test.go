@@ -27,7 +27,7 @@ func (u *mixedCluster) startPeer(i int, program string) {
 `, quotaBurst, smallBurst))
 	p := proctest.Start(u.T, proc.Spec{Program: program,
 		Args: []string{"-http", "127.0.0.1:0", "-admin", u.admins[i], "-limits", limits},
-		Env: slices.Concat(proctest.WithoutSettings(os.Environ()), u.peerEnv(i, program), []string{
+		Env: slices.Concat(proctest.WithoutSettings(os.Environ()), u.peerEnv(i), []string{
 			fmt.Sprint("JATAH_NODE=n", i+1), "JATAH_CLUSTER_BIND=" + u.binds[i],
 			"JATAH_CLUSTER_JOIN=" + strings.Join(u.binds, ","), "JATAH_CLUSTER_FORWARD_TIMEOUT=5s",
 			"JATAH_TRUSTED_PROXIES=none"})})
@@ -45,13 +45,11 @@ func (u *mixedCluster) owners() int {
 	return len(slices.DeleteFunc(view.Members, func(m bodies.Member) bool { return m.Partitions == 0 }))
 }
 
-// lastWithStandbyVolumes is the last release in which a peer with a state directory may stand by.
-const lastWithStandbyVolumes = "e966ea03443928bde58f4cae9815983565cc1dea"
-
 func TestAnUpgradeOfManyPeersAndItsRollbackLoseNothing(t *testing.T) {
 	besideOthers(t) // it mostly waits
 	const peers, example = 8, "examples/production"
-	previous := filepath.Join(proctest.BuildCommit(t, "../../..", lastWithStandbyVolumes, "./"+example), "production")
+	release := proctest.LastRelease(t, "../../..")
+	previous := filepath.Join(proctest.BuildCommit(t, "../../..", release, "./"+example), "production")
 	current := buildProgram(t, example)
 	newPeers := func(t *testing.T) *mixedCluster {
 		addresses := proctest.Addresses(t, 2*peers)
@@ -62,7 +60,7 @@ func TestAnUpgradeOfManyPeersAndItsRollbackLoseNothing(t *testing.T) {
 
 	t.Run("with state directories", func(t *testing.T) {
 		u := newPeers(t)
-		u.peerEnv = func(i int, _ string) []string {
+		u.peerEnv = func(i int) []string {
 			return []string{"JATAH_STATE_DIR=" + filepath.Join(u.dir, fmt.Sprint(i)),
 				fmt.Sprint("JATAH_CLUSTER_EXPECT=", peers), fmt.Sprint("JATAH_CLUSTER_ZONE=zone-", i%3)}
 		}
@@ -78,36 +76,32 @@ func TestAnUpgradeOfManyPeersAndItsRollbackLoseNothing(t *testing.T) {
 		u.stopAll()
 	})
 
-	// Only handoffs keep the counts. The upgrade also adds zones, with names that the previous release would reject.
+	// Only handoffs keep the counts.
 	t.Run("without state directories", func(t *testing.T) {
 		u := newPeers(t)
-		u.peerEnv = func(i int, program string) []string {
-			env := []string{"JATAH_STATE_DIR=none"}
-			if program == current {
-				env = append(env, fmt.Sprintf("JATAH_CLUSTER_ZONE=%0253d", i%3))
-			}
-			return env
+		u.peerEnv = func(i int) []string {
+			return []string{"JATAH_STATE_DIR=none", fmt.Sprint("JATAH_CLUSTER_ZONE=zone-", i%3)}
 		}
 		u.upgradeAndRollBack(previous, current, 3)
 		u.stopAll()
 	})
 }
 
-// upgradeAndRollBack starts peers of the previous release, of which three own keys. After the upgrade, so many do.
+// upgradeAndRollBack starts peers of the previous release. Under both builds, so many of them own keys.
 func (u *mixedCluster) upgradeAndRollBack(previous, current string, owners int) {
-	awaitOwners := func(n int) {
+	awaitOwners := func() {
 		defer u.load()()
-		wait(u.T, fmt.Sprint(n, " owners"), func() bool { return u.owners() == n })
+		wait(u.T, fmt.Sprint(owners, " owners"), func() bool { return u.owners() == owners })
 	}
 	u.startAll(previous)
-	awaitOwners(3)
+	awaitOwners()
 	u.survives("upgrade", func() {
 		u.roll(current)
-		awaitOwners(owners)
+		awaitOwners()
 	})
 	u.survives("rollback", func() {
 		u.roll(previous)
-		awaitOwners(3)
+		awaitOwners()
 	})
 	u.wantSmallQuotasExact()
 }
