@@ -1,10 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"sync"
 	"time"
 
@@ -16,12 +18,15 @@ import (
 //
 // Under a bucket with one rate, the first waiter books tokens up to a minute ahead and sleeps for their Delay. If it
 // gives up, the next waiter inherits the booking, so the key keeps its rate. After a denial, as under a window or a
-// parent, Wait retries after RetryAfter plus a random backoff. It keeps retrying while the key's owner is unavailable,
-// and polls a blocked key every five seconds.
+// parent, Wait retries after RetryAfter plus a random backoff. It polls a blocked key every five seconds.
+//
+// Wait keeps trying until ctx ends while the key's owner is unavailable, and while nodes are frozen, are overloaded or
+// close its connection. An attempt whose response was lost may have spent its tokens as well. If every address refuses
+// the connection, Wait fails as Take does.
 //
 // The Decision is either OK or has an Err. The first waiter fails at once with ErrDeadline if it cannot pass before
 // its deadline, and with ErrImpossible if waiting cannot help. A booking is final, so its tokens stay spent if ctx ends
-// and nobody inherits it. After any other failure nothing was taken, unless Err is also ErrUncertain.
+// and nobody inherits it.
 func (l *Limiter) Wait(ctx context.Context, key Key, cost int64) Decision {
 	w := l.c.waits.join(ctx, string(l.object(key).text("route", l.route)))
 	defer w.leave()
@@ -29,26 +34,44 @@ func (l *Limiter) Wait(ctx context.Context, key Key, cost int64) Decision {
 		return Decision{Err: ctx.Err()}
 	}
 	for n := 0; ; n++ {
-		d := w.pass(ctx, Request{l, key, cost})
-		mayRetry := !errors.Is(d.Err, ErrUncertain) && !errors.Is(d.Err, ErrDeadline)
-		after, cause := d.RetryAfter, errDenied
-		switch p, _ := errors.AsType[*Problem](d.Err); {
-		case isNoOwner(d.Err) && mayRetry:
-			after, cause = max(p.RetryAfter, time.Second), p
-		case d.Err != nil, d.OK:
+		d, a := w.pass(ctx, Request{l, key, cost})
+		if d.OK || isUnreachable(d.Err) {
 			return d
-		case d.permanent():
-			d.Err = fmt.Errorf("%w: %s", ErrImpossible, d.Reason)
-			return d
-		case after == Never: // a fallback denies until the owner responds
-			after = 0
-		case d.Blocked && endsInTime(ctx, after):
-			after = min(after, blockedPause)
 		}
-		if d.Err = l.c.retry.pause(ctx, after, n, cause); d.Err != nil {
+		if d.Err = l.c.awaitRetry(ctx, &d, &a, n); d.Err != nil {
 			return d
 		}
 	}
+}
+
+// awaitRetry sleeps after attempt n of a wait has ended with a denial or an error. Its own error ends the wait.
+func (c *Client) awaitRetry(ctx context.Context, d *Decision, a *attempt, n int) error {
+	after, cause := d.RetryAfter, cmp.Or(d.Err, errDenied)
+	switch {
+	case d.Err != nil && (a.outcome == done || isTLSMismatch(d.Err)):
+		return d.Err
+	case isNoOwner(d.Err):
+		after = max(a.after, time.Second)
+	case d.Err != nil:
+		after = max(min(a.after, c.retry.MaxRetryAfter), time.Millisecond) // at 0, it would spin just before a deadline
+	case d.permanent():
+		return fmt.Errorf("%w: %s", ErrImpossible, d.Reason)
+	case after == Never: // a fallback denies until the owner responds
+		after = 0
+	case d.Blocked && endsInTime(ctx, after):
+		after = min(after, blockedPause)
+	}
+	if err := ctx.Err(); err != nil {
+		return errorf("%w; the last attempt: %w", err, cause)
+	}
+	return c.retry.pause(ctx, after, n, cause)
+}
+
+// isUnreachable reports whether an address has refused the connection or does not exist. A timeout proves neither,
+// because a frozen node accepts no connection once its backlog is full.
+func isUnreachable(err error) bool {
+	failure, _ := errors.AsType[net.Error](err)
+	return isDialError(err) && !failure.Timeout()
 }
 
 var errDenied = errors.New("client: denied")
@@ -91,6 +114,7 @@ type booking struct {
 	cost     int64
 	answered chan struct{} // closed when the fields below are set
 	decision Decision
+	last     attempt
 	due      time.Time // when the Delay ends
 }
 
@@ -142,23 +166,27 @@ func (qs *waitQueues) dropIfUnused(q *waitQueue) {
 // over reports whether the booking has failed, or its Delay has passed.
 func (b *booking) over() bool { return chans.Closed(b.answered) && !time.Now().Before(b.due) }
 
-// pass gets a decision for the first waiter, and sleeps for its Delay.
-func (w *waiter) pass(ctx context.Context, r Request) Decision {
+// pass gets a decision for the first waiter, and sleeps for its Delay. It also returns the last attempt of the waiter's
+// own booking, or the zero value, whose outcome is final.
+func (w *waiter) pass(ctx context.Context, r Request) (Decision, attempt) {
 	if left := w.queue.booking; left != nil {
 		// A booking that is too small is waited out as well, so that the key's debt never grows.
 		d, gaveUp := w.await(ctx)
 		cheaper := 0 < r.Cost && r.Cost < left.cost
 		inherited := d.OK && (r.Cost == left.cost || cheaper)
 		if gaveUp || inherited {
-			return d
+			return d, attempt{}
 		}
 	}
 	if err := ctx.Err(); err != nil {
-		return Decision{Err: err}
+		return Decision{Err: err}, attempt{}
 	}
 	w.book(ctx, r)
-	d, _ := w.await(ctx)
-	return d
+	own := w.queue.booking
+	if d, gaveUp := w.await(ctx); gaveUp {
+		return d, attempt{}
+	}
+	return own.decision, own.last
 }
 
 // await waits until the queue's booking is due, and consumes it. If the waiter gives up, the booking stays.
@@ -192,8 +220,8 @@ func (w *waiter) book(ctx context.Context, r Request) {
 	q.booking = b
 	go func() {
 		defer close(b.answered)
-		a := c.run(ctx, k)
-		b.decision = a.decision(r.Key, nil)
+		b.last = c.run(ctx, k)
+		b.decision = b.last.decision(r.Key, nil)
 		b.due = time.Now().Add(b.decision.Delay)
 		time.AfterFunc(b.decision.Delay, func() {
 			<-b.answered
