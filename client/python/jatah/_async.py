@@ -2,14 +2,18 @@ import asyncio
 import os
 import ssl
 from collections.abc import Awaitable, Iterable
+from contextlib import AbstractAsyncContextManager
+from functools import partial
 from typing import Any
 
 from . import _batch, _calls, _waiting
 from . import _wire as wire
 from ._async_batcher import Batcher
+from ._async_permit import hold
 from ._cluster import Cluster, Steps
 from ._event_loop import Scheduler
 from ._kinds import CHARGE, PEEK, REFUND, TAKE, Kind
+from ._permits import Holder, Holders, Permit
 from ._types import Decision, Key, Quota, Result, State, Take
 
 
@@ -27,6 +31,7 @@ class LoopState:
         self._batchers = {kind: Batcher(cluster, self.scheduler, kind, self.transport.run) for kind in kinds}
         self.probes: set[asyncio.Task[None]] = set()
         self.waiting = _waiting.WaitQueues()
+        self.holders = Holders()
 
     def start[T](self, steps: Steps[T]) -> asyncio.Task[T]:
         return self.scheduler.spawn(self._run(steps))
@@ -104,6 +109,27 @@ class AsyncClient:
                 await asyncio.sleep(await asyncio.shield(queue.request))
             await asyncio.sleep(queue.delay(end))
             return queue.spend(cost)
+
+    def permit(
+        self, limit: str, key: Key, *, wait: bool = False, timeout: float | None = None, plan: str = "",
+        max: int | None = None,
+    ) -> AbstractAsyncContextManager[Permit[asyncio.Event]]:
+        """Hold a permit of a concurrency limit during an `async with` block, which never runs without one.
+
+        If none is free, raise DeniedError. With `wait`, wait in turn instead, also while the nodes fail, and raise
+        DeadlineError after `timeout` seconds. `max` replaces the number of permits of the limit or plan.
+
+        The event loop renews the permit. If that fails, it sets the event `lost` before the slot can go to another
+        holder. A cancellation releases the permit, also one that is still on its way.
+        """
+        state = self._state()
+        create = partial(Holder, state.holders, state.calls, wire.acquire(limit, key, plan, max), wait, timeout)
+        return hold(create, state.start)
+
+    async def pause(self, limit: str, key: Key, seconds: float) -> None:
+        """Deny a key in all processes for at least that long, up to 24 hours, as after a 429. It empties the bucket."""
+        state = self._state()
+        await asyncio.shield(state.start(state.calls.post("pause", wire.pause(limit, key, seconds), repeatable=True)))
 
     async def refund(
         self, limit: str, key: Key, cost: int = 1, *, plan: str = "", quota: Quota | None = None,

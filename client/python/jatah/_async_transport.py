@@ -12,10 +12,12 @@ from typing import Any, cast
 
 import aiohttp
 from aiohttp.abc import AbstractResolver
+from aiohttp.connector import Connection
 from yarl import URL
 
 from ._async_stream import Stream
-from ._cluster import BATCH_PATH, IDLE, MAX_UNBATCHED, Cluster, Failure, Lookup, Node, Request, Response, Steps
+from ._cluster import BATCH_PATH, IDLE, MAX_UNBATCHED, Call, Cluster, Failure, Lookup, Node, Request, Response, Steps
+from ._connection import hang_up
 from ._event_loop import Deadline, Scheduler
 from ._failures import failed_lookup, out_of_descriptors, rejects_tls
 from ._lookup import addresses, remember
@@ -25,14 +27,24 @@ from ._streams import OFFER, Streams
 class Attempt(Deadline):
     """The deadline of a request, which is short until it has a connection. Until then it certainly was not sent."""
 
-    def __init__(self, scheduler: Scheduler, connect_end: float, end: float) -> None:
+    def __init__(self, scheduler: Scheduler, call: Call, connect_end: float, end: float) -> None:
         super().__init__(scheduler, min(connect_end, end))
         self.sent = False
-        self._response_end = end
+        self._call, self._response_end = call, end
+        self._connection: Connection | None = None
 
-    def connected(self) -> None:
-        self.sent = True
+    def connected(self, connection: Connection) -> None:
+        self.sent, self._connection = True, connection
         self.end = self._response_end
+
+    def _check(self, now: float) -> None:
+        if (wait := self._call.wait) and wait.given_up() and (connection := self._connection):
+            self._connection = None
+            if connection.transport is not None and connection.protocol is not None:
+                connection.protocol.force_close()  # after the response, instead of returning to the pool
+                hang_up(connection.transport.get_extra_info("socket"))
+            self.end = min(self.end, now + self._scheduler.timeout)
+        super()._check(now)
 
 
 current_attempt: contextvars.ContextVar[Attempt] = contextvars.ContextVar("jatah_attempt")
@@ -41,7 +53,7 @@ current_attempt: contextvars.ContextVar[Attempt] = contextvars.ContextVar("jatah
 class Connector(aiohttp.TCPConnector):
     async def connect(self, *args: Any, **kwargs: Any) -> Any:
         connection = await super().connect(*args, **kwargs)
-        current_attempt.get().connected()
+        current_attempt.get().connected(connection)
         return connection
 
 
@@ -158,6 +170,8 @@ class Transport:
         end = self._scheduler.clock.now() + request.seconds
         if request.call.batch:
             return await self._send_on_stream(request, end) or await self._exchange(request, end)
+        if request.call.wait:
+            return await self._exchange(request, end)
         try:  # the node keeps half of the time, or a busy client would take it for stalled
             with Deadline(self._scheduler, end - request.seconds / 2):
                 await self._slots.acquire()
@@ -172,7 +186,7 @@ class Transport:
         call, address = request.call, (request.node, request.ip)
         pool = self._pools.get(address) or await self._open(address)
         url = pool.batch_url if call.batch else URL(request.node.url + call.path)
-        attempt = Attempt(self._scheduler, self._scheduler.clock.now() + request.connect_seconds, end)
+        attempt = Attempt(self._scheduler, call, self._scheduler.clock.now() + request.connect_seconds, end)
         current_attempt.set(attempt)
         pool.requests += 1
         try:
@@ -192,7 +206,8 @@ class Transport:
             if isinstance(error, aiohttp.ClientConnectorError) and not isinstance(error, aiohttp.ClientSSLError):
                 detail += f" ({os.strerror(error.errno)})" if error.errno else ""  # asyncio says only "call failed"
             mismatch = isinstance(error, aiohttp.ClientResponseError) or rejects_tls(error.__cause__)
-            return Failure(detail, attempt.sent, busy=not attempt.sent and out_of_descriptors(error), mismatch=mismatch)
+            busy = not attempt.sent and out_of_descriptors(error)
+            return Failure(detail, attempt.sent, busy, mismatch, timed_out=isinstance(error, TimeoutError))
         finally:
             pool.requests -= 1
             pool.used_at = monotonic()

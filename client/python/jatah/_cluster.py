@@ -2,7 +2,7 @@
 
 import math
 import random
-from collections.abc import Generator, Iterable, Mapping
+from collections.abc import Callable, Generator, Iterable, Mapping
 from dataclasses import dataclass
 from time import monotonic
 from typing import Any, NamedTuple
@@ -22,7 +22,8 @@ IDLE = 30.0
 # The least seconds between two moves away from nodes without a lease. In a total outage no node has one, and a client
 # that kept moving would collect the share of each.
 LEAVE_INTERVAL = 60.0
-MAX_UNBATCHED = 64  # concurrent requests other than batches
+MAX_UNBATCHED = 64  # concurrent requests other than batches and waits for permits, which have bounds of their own
+RESULTS = frozenset({"results", "allowed", "remaining", "permit", "released", "paused"})  # each answer has one of these
 
 
 class Node:
@@ -85,6 +86,18 @@ class Failure(NamedTuple):
     sent: bool
     busy: bool = False  # the client had no free connection or file descriptor, which is not the node's fault
     mismatch: bool = False  # the peer is up, but one side rejects the other's certificate or protocol
+    timed_out: bool = False  # while connecting, as at a frozen node
+
+
+class Wait(NamedTuple):
+    """The time for which a node may hold a request before it responds.
+
+    Closing the connection would end the wait, but lose a permit that is already on its way. So when the caller gives
+    up, the transport closes only its own direction, and reads for one more timeout.
+    """
+
+    seconds: float
+    given_up: Callable[[], bool]
 
 
 @dataclass
@@ -94,6 +107,7 @@ class Call:
     end: float  # by the Clock
     persistent: bool = False  # retry until the end while it was not applied, because usage would be lost otherwise
     repeatable: bool = False  # sending the call twice does no harm; any other counts each time that a node receives it
+    wait: Wait | None = None  # then `end` bounds only when an attempt may begin
 
     # What the attempts have found so far.
     detail: str = "the deadline has passed"
@@ -101,10 +115,15 @@ class Call:
     no_owner: bool = False
     busy: bool = False
     mismatch: bool = False
+    timed_out: bool = False
 
     @property
     def batch(self) -> bool:
         return self.path == BATCH_PATH
+
+    @property
+    def given_up(self) -> bool:
+        return self.wait is not None and self.wait.given_up()
 
     @property
     def method(self) -> str:
@@ -217,7 +236,11 @@ class Cluster:
                 break
             # A call that may be repeated keeps time for a second node.
             seconds = min(left, self.timeout / 2) if call.repeatable else left
+            if call.wait:
+                seconds = call.wait.seconds + self.timeout
             reply = yield Request(node, ip, call, seconds, min(seconds, self.timeout / 3))
+            if call.given_up and (isinstance(reply, Failure) or reply.status != 200):
+                raise self.overloaded("the caller has given up")  # which is not the node's fault
             if isinstance(reply, Failure):
                 self._note_failure(node, ip, call, this, reply)
             elif body := self._read(node, ip, call, this, reply):
@@ -240,12 +263,13 @@ class Cluster:
         call.uncertain |= failure.sent
         call.busy |= failure.busy
         call.mismatch |= failure.mismatch
+        call.timed_out |= failure.timed_out
         this.reached |= failure.sent or failure.busy
 
     def _read(self, node: Node, ip: str, call: Call, this: Round, response: Response) -> wire.JSON | None:
         """Return the body if it answers the call, or None if the call may be retried. Raise if it is rejected."""
         status, body = response.status, wire.load(response.body)
-        decided = status in (200, 429, 503) and ("results" in body or "allowed" in body or "remaining" in body)
+        decided = status in (200, 429, 503) and not RESULTS.isdisjoint(body)
         problem = "" if decided else wire.problem_name(body)
         # A stopping node writes a 408 of this type to each idle connection, and decides nothing more on it.
         refused = status in (429, 503) or problem == "not-ready"
@@ -279,6 +303,8 @@ class Cluster:
         uncertain = call.uncertain and not call.repeatable
         if call.mismatch:
             return UnavailableError(self._with_cause(call.detail), uncertain, must_deny=True)
-        error = self.overloaded(call.detail, uncertain) if call.busy else self.unavailable(call.detail, uncertain)
+        # A wait is silent by design, so its failure is no evidence of an outage.
+        error = (self.overloaded if call.busy or call.wait else self.unavailable)(call.detail, uncertain)
         error.must_deny |= call.no_owner
+        error._timed_out = call.timed_out
         return error

@@ -4,11 +4,12 @@ import http.client
 import select
 import socket
 import ssl
+from contextlib import suppress
 from functools import partial
 from typing import Any, cast
 
 from ._clock import Clock
-from ._cluster import Node
+from ._cluster import Node, Wait
 
 
 def readable(sock: socket.socket, seconds: float) -> bool:
@@ -19,14 +20,25 @@ def readable(sock: socket.socket, seconds: float) -> bool:
     return bool(poll.poll(seconds * 1000))
 
 
+def hang_up(sock: socket.socket) -> None:
+    """Close the sending direction. That needs a plain copy of the socket, because TLS would close both."""
+    with suppress(OSError), socket.fromfd(sock.fileno(), sock.family, sock.type) as plain:
+        plain.shutdown(socket.SHUT_WR)
+
+
 class TimedResponse(http.client.HTTPResponse):
     """Waits for its first byte by the Clock, until `end`. Only then does the socket's own timeout apply."""
 
-    def __init__(self, sock: socket.socket, method: str, clock: Clock, end: float) -> None:
+    def __init__(self, sock: socket.socket, method: str, clock: Clock, end: float, wait: Wait | None) -> None:
         super().__init__(sock, method=method)
-        self._sock, self._clock, self._end = sock, clock, end
+        self._sock, self._clock, self._end, self._wait = sock, clock, end, wait
 
     def begin(self) -> None:
+        if wait := self._wait:
+            self._clock.wait(lambda seconds: wait.given_up() or self._has_begun(seconds), self._end)
+            if wait.given_up():
+                hang_up(self._sock)
+                self._end = min(self._end, self._clock.now() + (self._sock.gettimeout() or 0))
         self.wait(self._end)
         super().begin()
 
@@ -70,6 +82,6 @@ class Connection(http.client.HTTPConnection):
         self.sock.sendall(b"".join(self._unsent) + (body or b""))
         self._unsent.clear()
 
-    def read(self, clock: Clock, end: float) -> TimedResponse:
-        self.response_class = cast(Any, partial(TimedResponse, clock=clock, end=end))
+    def read(self, clock: Clock, end: float, wait: Wait | None = None) -> TimedResponse:
+        self.response_class = cast(Any, partial(TimedResponse, clock=clock, end=end, wait=wait))
         return cast(TimedResponse, self.getresponse())

@@ -15,6 +15,7 @@ class Scheduler:
 
     def __init__(self, timeout: float) -> None:
         self.loop = asyncio.get_running_loop()
+        self.timeout = timeout
         self.clock = Clock(timeout)
         self.checks: set[Callable[[float], None]] = set()  # called with the clock's time at each tick
         self._tasks: set[asyncio.Task[Any]] = set()

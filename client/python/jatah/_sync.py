@@ -1,6 +1,8 @@
 import threading
 import time
 from collections.abc import Iterable
+from contextlib import AbstractContextManager
+from functools import partial
 from typing import Any
 lazy import ssl  # gevent must patch it first
 
@@ -9,6 +11,7 @@ from . import _wire as wire
 from ._clock import Clock
 from ._cluster import Cluster
 from ._kinds import CHARGE, PEEK, REFUND, TAKE, Kind
+from ._permits import Holder, Holders, Permit
 from ._process import PerProcess
 from ._sync_batcher import Batcher
 from ._types import Decision, Key, Quota, Result, State, Take
@@ -29,6 +32,7 @@ class ProcessState:
         self._batchers = {kind: Batcher(cluster, clock, kind, self.transport.run) for kind in kinds}
         self.probes = Probes(cluster)
         self.waiting = _waiting.WaitQueues()
+        self.holders = Holders()
 
     def post(self, op: str, body: wire.JSON) -> _calls.Answer:
         return self.transport.run(self.calls.post(op, body))
@@ -88,6 +92,28 @@ class Client:
                 time.sleep(state.transport.run(queue.book(state.calls, cost, end)))
             time.sleep(queue.delay(end))
             return queue.spend(cost)
+
+    def permit(
+        self, limit: str, key: Key, *, wait: bool = False, timeout: float | None = None, plan: str = "",
+        max: int | None = None,
+    ) -> AbstractContextManager[Permit[threading.Event]]:
+        """Hold a permit of a concurrency limit during a `with` block, which never runs without one.
+
+        If none is free, raise DeniedError. With `wait`, wait in turn instead, also while the nodes fail, and raise
+        DeadlineError after `timeout` seconds. `max` replaces the number of permits of the limit or plan.
+
+        A thread renews the permit. If that fails, it sets the event `lost` before the slot can go to another holder.
+        """
+        from ._sync_permit import hold  # it subclasses threading.Event, which gevent must patch first
+
+        state = self._state.get()
+        create = partial(Holder, state.holders, state.calls, wire.acquire(limit, key, plan, max), wait, timeout)
+        return hold(create, state.transport.run, self._cluster.timeout)
+
+    def pause(self, limit: str, key: Key, seconds: float) -> None:
+        """Deny a key in all processes for at least that long, up to 24 hours, as after a 429. It empties the bucket."""
+        state = self._state.get()
+        state.transport.run(state.calls.post("pause", wire.pause(limit, key, seconds), repeatable=True))
 
     def refund(
         self, limit: str, key: Key, cost: int = 1, *, plan: str = "", quota: Quota | None = None,

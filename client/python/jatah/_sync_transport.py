@@ -66,6 +66,8 @@ class Transport:
         end = self._clock.now() + request.seconds
         if request.call.batch:
             return self._send_on_stream(request, end) or self._exchange(request, end)
+        if request.call.wait:
+            return self._exchange(request, end)
         # The node keeps half of the time, or a busy client would take it for stalled.
         if not self._clock.wait(lambda step: self._slots.acquire(timeout=step), end - request.seconds / 2):
             return Failure("all connections are busy", sent=False, busy=True)
@@ -96,15 +98,16 @@ class Transport:
         try:
             connection = self._reuse(address) or self._connect(request)
         except OSError as error:
-            return Failure(repr(error), sent=False, busy=out_of_descriptors(error), mismatch=rejects_tls(error))
+            busy, timed_out = out_of_descriptors(error), isinstance(error, TimeoutError)
+            return Failure(repr(error), sent=False, busy=busy, mismatch=rejects_tls(error), timed_out=timed_out)
         sent = keep = False
         try:
             connection.write(call.method, node.prefix + call.path, call.body, self._cluster.headers)
             sent = True  # a node applies nothing of an incomplete request
-            with connection.read(self._clock, end) as raw:
+            with connection.read(self._clock, end, call.wait) as raw:
                 headers = {name.lower(): value for name, value in raw.getheaders()}
                 response = Response(raw.status, headers, raw.read(), self._cluster.leaves(headers))
-            keep = connection.sock is not None and not response.leave
+            keep = connection.sock is not None and not response.leave and not call.given_up
         except (OSError, http.client.HTTPException) as error:
             not_http = type(error) is http.client.BadStatusLine  # its subclass is a hang-up
             return Failure(repr(error), sent, mismatch=not_http or rejects_tls(error))

@@ -20,6 +20,7 @@ from ._types import DeadlineError, Decision, InvalidError, UnavailableError
 
 MAX_WAIT_MS = 60_000  # the longest delay that a node books
 BLOCKED_PAUSE = 5.0  # seconds; a block may be lifted long before it expires
+LAST_TRY = 0.1  # seconds before the deadline, after which a failure is final
 MAX_ABANDONED = 10_000  # queues without waiters that keep a booking
 
 
@@ -83,9 +84,12 @@ class WaitQueue:
             # A waiter with a millisecond left must not make a healthy node look stalled.
             d = wire.decision(*(yield from calls.post("take", body, seconds=max(left, calls.cluster.timeout / 4))))
         except UnavailableError as error:
-            if error.uncertain or not error.must_deny or monotonic() + 1 >= end:
+            # Another node may answer, or the key soon has a new owner, or the client a free connection. A booking whose
+            # response was lost only costs its tokens.
+            left = end - monotonic()
+            if not (error.uncertain or error._timed_out or error.must_deny) or left < LAST_TRY:
                 raise
-            return 1.0  # the key will soon have a new owner, or the client a free connection
+            return min(1.0, left / 2)
         if d.allowed:
             self._tokens += missing
             self._decision = d
