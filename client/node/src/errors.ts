@@ -1,3 +1,5 @@
+import type { Decision } from "./decision.js";
+
 /** The base class of this package's errors. A denial is a result, not an error. */
 export class JatahError extends Error {}
 
@@ -31,12 +33,20 @@ export class UnavailableError extends JatahError {
   mustDeny = true;
 }
 
-/** The tokens will not be available before the timeout of a wait. */
+/** The tokens or the permit will not be available before the timeout of a wait. */
 export class DeadlineError extends JatahError {}
+
+/** The key has no free permit. Only this denial throws, so that the work after `await using` cannot run by accident. */
+export class DeniedError extends JatahError {
+  constructor(readonly decision: Decision) {
+    super(`the limit ${decision.limit} has denied a permit: ${decision.reason ?? "none is free"}`);
+  }
+}
 
 // Next.js puts a minified copy of this package into each bundle, and one client may serve them all. So the errors get
 // fixed names, and instanceof also accepts the same class of another copy.
-for (const [name, type] of Object.entries({ JatahError, InvalidError, UnavailableError, DeadlineError })) {
+const types = { JatahError, InvalidError, UnavailableError, DeadlineError, DeniedError };
+for (const [name, type] of Object.entries(types)) {
   const brand = Symbol.for(`jatah.${name}`);
   Object.defineProperties(type.prototype, { name: { value: name, writable: true }, [brand]: { value: true } });
   Object.defineProperty(type, Symbol.hasInstance, {

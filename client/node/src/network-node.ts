@@ -103,6 +103,7 @@ class NodeEndpoint implements Endpoint {
         request.emit("error", reason); // destroy reports nothing until the request has a socket
         request.destroy();
       },
+      hangUp: () => request.socket?.end(),
       unref: () => request.on("socket", unrefSocket),
     };
     request.on("socket", (socket) => {

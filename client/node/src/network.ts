@@ -20,6 +20,8 @@ export interface Exchange {
   maybeSent: boolean;
   /** Rejects the response with the reason, and drops the connection. */
   abort(reason: Error): void;
+  /** Closes only the sending direction, if the runtime can. The node stops waiting, and its response still comes. */
+  hangUp?(): void;
   /** Lets the process exit before the response, if the runtime can. */
   unref(): void;
 }
@@ -40,6 +42,9 @@ export interface SystemError {
 
 /** The code of an error that says that the first lookup of a name is still waiting, perhaps for a thread. */
 export const LOOKUP_PENDING = "JATAH_LOOKUP_PENDING";
+
+/** The node has neither accepted nor refused the connection in time, as when it is frozen. */
+export class ConnectTimeout extends Error {}
 
 /** The codes with which OpenSSL, Node and the HTTP parser reject a certificate or a protocol. */
 const MISMATCH =

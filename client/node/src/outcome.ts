@@ -28,10 +28,12 @@ export function parse(text: string): Body {
   }
 }
 
+const RESULTS = ["results", "allowed", "remaining", "permit", "released", "paused"];
+
 /** Reports whether the response has a result, which may be a denial. */
 export function isResult(status: number, body: Body): boolean {
   if (status === 429 || status === 503) return "allowed" in body;
-  return status === 200 && ("allowed" in body || "remaining" in body || "results" in body);
+  return status === 200 && RESULTS.some((name) => name in body);
 }
 
 /** Reports whether a working node has answered, unlike a node that is not ready or a proxy without a backend. */

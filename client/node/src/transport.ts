@@ -2,7 +2,8 @@ import { Clock } from "./clock.js";
 import type { Reply } from "./decision.js";
 import { InvalidError, UnavailableError } from "./errors.js";
 import {
-  type Endpoint, type HttpResponse, isMismatch, lacksDescriptors, LOOKUP_PENDING, type Network, type SystemError,
+  ConnectTimeout, type Endpoint, type HttpResponse, isMismatch, lacksDescriptors, LOOKUP_PENDING, type Network,
+  type SystemError,
 } from "./network.js";
 import { type Body, classify, type Failure, isResult, isSignOfLife, parse, rateLimitHeaders } from "./outcome.js";
 import { performance } from "./timers.js";
@@ -27,6 +28,14 @@ export interface Call {
   corrects?: boolean;
   /** Sending the call twice does no harm. Any other call counts each time that a node receives it. */
   repeatable?: boolean;
+  /** Shortens the call's timeout. */
+  withinMs?: number;
+  /**
+   * The node may hold the request for `ms`, so the timeout bounds only when an attempt may begin. It needs no slot,
+   * because Permits bounds its waits. Closing the connection when the signal aborts would lose a permit that is already
+   * on its way, so the transport hangs up, and reads for one more timeout.
+   */
+  wait?: { ms: number; signal: AbortSignal };
   /** Is told whether a response offers batches for such calls. */
   offers?(batches: boolean): void;
   /** Nobody waits for the call, so it does not keep the process alive. */
@@ -109,8 +118,8 @@ export class Transport {
   /** Tries the nodes in rounds, until one gives a result. It fails with InvalidError or UnavailableError. */
   async send(call: Call): Promise<Reply> {
     const { clock, timeoutMs } = this;
-    const deadline = call.batch?.deadline ?? clock.now() + this.timeoutOf(call);
-    const { repeatable } = call;
+    const deadline = call.batch?.deadline ?? clock.now() + Math.min(this.timeoutOf(call), call.withinMs ?? Infinity);
+    const { repeatable, wait } = call;
     const failures: Failure[] = [];
 
     for (let round = 1; ; round++) {
@@ -118,10 +127,13 @@ export class Transport {
         const now = clock.now();
         if (now >= deadline) throw this.#giveUp(call, failures);
         // A call that may be repeated keeps time for a second node. Any other would only be left uncertain by that.
-        const end = repeatable ? Math.min(now + timeoutMs / 2, deadline) : deadline;
-        const needsSlot = this.sharesIO && !call.batch;
+        let end = repeatable ? Math.min(now + timeoutMs / 2, deadline) : deadline;
+        if (wait) end = now + wait.ms + timeoutMs;
+        wait?.signal.throwIfAborted();
+        const needsSlot = this.sharesIO && !call.batch && !wait;
         const attempt = await (needsSlot ? this.#attemptInSlot(address, call, end) : this.#attempt(address, call, end));
         if (attempt.outcome === "done") return attempt.reply;
+        wait?.signal.throwIfAborted(); // the failure is not the node's fault
         failures.push(attempt);
         if (!attempt.healthy) this.#avoid(address);
         if (attempt.outcome === "unknown" && !repeatable) throw this.#giveUp(call, failures);
@@ -179,7 +191,8 @@ export class Transport {
       message: "no time was left for the call",
       ...failures.at(-1),
       outcome: uncertain ? "unknown" : "unsent",
-      mustDeny: failures.some((failure) => failure.mustDeny),
+      // A wait is silent by design, so its failure is no evidence of an outage.
+      mustDeny: call.wait !== undefined || failures.some((failure) => failure.mustDeny),
     });
     // Only an attempt shows the cause of an outage. A timeout in the queue must not replace it.
     if (this.#outage && failures.length > 0) this.#outage.error = error;
@@ -240,9 +253,16 @@ export class Transport {
     const connectBy = this.#addresses.length > 1 ? start + Math.min(end - start, this.timeoutMs) / 2 : end;
     const alarm = (time: number, ring: () => void) => this.clock.alarm(time, ring, call.background);
     let cancelAlarm = alarm(connectBy, () => {
-      if (!exchange.maybeSent) return exchange.abort(new Error("timed out while connecting"));
+      if (!exchange.maybeSent) return exchange.abort(new ConnectTimeout("timed out while connecting"));
       cancelAlarm = alarm(end, () => exchange.abort(new Error("timed out")));
     });
+    const hangUp = () => {
+      if (!exchange.maybeSent) return exchange.abort(new Error("the caller has given up"));
+      exchange.hangUp?.();
+      cancelAlarm();
+      cancelAlarm = alarm(this.clock.now() + this.timeoutMs, () => exchange.abort(new Error("timed out")));
+    };
+    call.wait?.signal.addEventListener("abort", hangUp);
     const sentAt = performance.now();
     let response: HttpResponse;
     try {
@@ -261,6 +281,7 @@ export class Transport {
       return { outcome, message: `no response from ${address.url}: ${message || code}`, cause, mustDeny };
     } finally {
       cancelAlarm();
+      call.wait?.signal.removeEventListener("abort", hangUp);
     }
     return this.#read(address, call, response);
   }

@@ -91,7 +91,7 @@ function checkQuota(quota: Quota): Partial<TakeBody> {
   return fields;
 }
 
-function checkInteger(name: string, value: number, min: number): number {
+export function checkInteger(name: string, value: number, min: number): number {
   if (Number.isSafeInteger(value) && value >= min) return value;
   throw new InvalidError(`${name} must be a safe integer of at least ${min}, not ${describe(value)}`);
 }

@@ -1,13 +1,15 @@
 import { sleep } from "./clock.js";
 import { type Decision, toResult } from "./decision.js";
 import { DeadlineError, InvalidError, UnavailableError } from "./errors.js";
+import { ConnectTimeout } from "./network.js";
 import { performance } from "./timers.js";
 import type { Transport } from "./transport.js";
 import type { TakeBody } from "./validate.js";
 
 const MAX_WAIT_MS = 60_000; // the longest delay that a node books
 const RETRY_PAUSE_MS = 1000;
-const BLOCKED_PAUSE_MS = 5000; // a block may be lifted long before it expires
+const LAST_TRY_MS = 100; // before the deadline; after that, a failure is final
+export const BLOCKED_PAUSE_MS = 5000; // a block may be lifted long before it expires
 const MAX_WAITERS = 100_000;
 
 interface Waiter {
@@ -82,7 +84,7 @@ export class Waiters {
       } catch (error) {
         head.fail(error);
         // In an outage, the others would only find out one by one, each after a timeout.
-        if (error instanceof UnavailableError && !error.mustDeny) {
+        if (error instanceof UnavailableError && !isTemporary(error)) {
           const unsent = this.#transport.unavailable({ outcome: "unsent", message: error.message, cause: error });
           for (const waiter of queue) waiter.fail(unsent);
         }
@@ -99,9 +101,9 @@ export class Waiters {
     try {
       decision = toResult(await this.#transport.send({ path: "/v1/take", body }));
     } catch (error) {
-      const temporary = error instanceof UnavailableError && error.mustDeny && !error.uncertain;
-      if (!temporary || performance.now() + RETRY_PAUSE_MS >= head.deadline) throw error;
-      return sleep(RETRY_PAUSE_MS, { signal: head.left }); // for example, the key will soon have a new owner
+      const restMs = head.deadline - performance.now();
+      if (!(error instanceof UnavailableError && isTemporary(error)) || restMs < LAST_TRY_MS) throw error;
+      return sleep(Math.min(RETRY_PAUSE_MS, restMs / 2), { signal: head.left });
     }
     if (decision.allowed) {
       await sleep(decision.delayMs ?? 0, { background: true });
@@ -117,6 +119,11 @@ export class Waiters {
     if (performance.now() + pauseMs >= head.deadline) throw tooLate(head.take);
     await sleep(decision.blocked ? Math.min(pauseMs, BLOCKED_PAUSE_MS) : pauseMs, { signal: head.left });
   }
+}
+
+/** Another node may answer, or the key soon has a new owner. A booking without a response only costs its tokens. */
+function isTemporary(error: UnavailableError): boolean {
+  return error.uncertain || error.cause instanceof ConnectTimeout || error.mustDeny;
 }
 
 function tooLate({ limit }: TakeBody): DeadlineError {

@@ -40,9 +40,9 @@ test("the refund of a take that was rolled back is a whole decision", async (t) 
   assert.deepEqual([refund.allowed, [...refund.headers]], [true, []]);
 });
 
-test("in TypeScript, a refund can name a result of takeAll", () => {
+test("in TypeScript, a refund can name a result of takeAll, and a permit suits await using", () => {
   const tsc = ["node_modules/typescript/bin/tsc", "--ignoreConfig", "--noEmit", "--strict", "--skipLibCheck"];
-  const args = [...tsc, "--module", "nodenext", "--types", "node", "typecheck/refund.mts"];
+  const args = [...tsc, "--module", "nodenext", "--types", "node", "typecheck/refund.mts", "typecheck/permit.mts"];
   const { status, stdout } = spawnSync(process.execPath, args, { cwd: `${import.meta.dirname}/..`, encoding: "utf8" });
   assert.equal(status, 0, stdout);
 });
