@@ -112,6 +112,17 @@ func (s *Store) Deny(scope *Scope, key string, d Denial, p *Policy) time.Duratio
 	return remaining
 }
 
+// NoteReset forgets how long a limit would have denied a key, so that a banned client is told only the rest of its ban.
+func (s *Store) NoteReset(limit, key string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, scope := range s.scopes {
+		if scope.Limit == limit {
+			s.table.clearWait(banKey{scope, key})
+		}
+	}
+}
+
 // List returns this node's keys of a rule, the longest bans first. "" means all rules.
 func (s *Store) List(rule string) []State {
 	now, wall := s.now(), time.Now().Round(0) // they differ if the wall clock was set back

@@ -102,6 +102,16 @@ func (t *banTable) adopt(now clock.Instant, k banKey, b *sharedBan) {
 	s.ranking.place(entry, now)
 }
 
+// clearWait records that the limit admits a key now.
+func (t *banTable) clearWait(k banKey) {
+	s, hash := t.shard(k)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if entry := s.find(k, hash); entry != nil {
+		entry.admitsAt = 0
+	}
+}
+
 // get returns a copy of a key's entry, or the zero value.
 func (t *banTable) get(k banKey) banEntry {
 	s, hash := t.shard(k)
