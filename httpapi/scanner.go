@@ -12,10 +12,9 @@ import (
 
 // scanner reads a JSON body in one pass and keeps the first problem. A fuzz test compares it with encoding/json.
 //
-// It is hand-written for two reasons. A key may hold any bytes, but encoding/json and its successor jsontext either
-// reject invalid UTF-8 and unpaired surrogates or turn them into U+FFFD, so that different keys would share a counter.
-// And clients send their takes in batches: with jsontext, a batch of 256 needs 23% more CPU time in the handler, and
-// 15% more end to end.
+// It is hand-written for speed, because clients send their takes in batches: with jsontext, a batch of 256 needs 23%
+// more CPU time in the handler, and 15% more end to end. It keeps invalid UTF-8 and unpaired surrogates, because keys
+// that differ only in those would otherwise share a counter.
 type scanner struct {
 	b   []byte   // the body
 	i   int      // the offset of the next byte
