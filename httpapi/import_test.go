@@ -3,6 +3,8 @@ package httpapi
 import (
 	"testing"
 	"testing/synctest"
+
+	"github.com/jatah-io/jatah/middleware"
 )
 
 func TestAnImportDoesNotOutlastItsRow(t *testing.T) {
@@ -23,6 +25,29 @@ func TestAnImportedAnchoredWindowEndsWithItsRow(t *testing.T) {
 		a.want(200, put, "", `"raised":true`)
 		a.want(200, put, "", `"raised":false`)
 		a.want(429, "POST /v1/take", takeX, `"retry_after_ms":3600000,`)
+	})
+}
+
+func TestAnImportedAnchoredWindowIsNoLongerThanItsLimits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t, Config{})
+		a.want(201, "PUT /v1/limits/x", `{"rate":"100/d","algorithm":"anchored_window"}`, "")
+		a.want(200, "PUT /v1/keys?limit=x&key=u&used=100&reset_at=2000-02-01T00:00:00Z", "", `"raised":true`)
+		a.want(429, "POST /v1/take", takeX, `"retry_after_ms":86400000,`)
+	})
+}
+
+func TestAnImportStopsBeforeACredential(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t, Config{}, perHour("api", 5))
+		middleware.Limit(a.limiter("api"), middleware.ByHeader("X-Api-Key").Hashed())
+		const account, secret = `{"key":"acme","used":1,"plain":true}`, `{"key":"secret","used":1}`
+		a.want(200, "PUT /v1/keys/batch", `{"limit":"api","rows":[`+account+","+secret+`]}`, `"used":1,"burst":5}]}`)
+		a.want(400, "PUT /v1/keys/batch", `{"limit":"api","rows":[`+secret+","+account+`]}`, "hash their keys")
+		a.want(400, "PUT /v1/keys?limit=api&key=secret&used=1&plain=false", "", "hash their keys")
+		a.want(400, "PUT /v1/keys?limit=api&key=secret&used=1&plain=1", "", "true or false")
+		a.want(200, "GET /v1/peek?limit=api&key=secret", "", `"spent":0`)
+		a.want(200, "PUT /v1/keys?limit=api&key=idle&used=1&plain=true", "", `"raised":true`)
 	})
 }
 
@@ -72,8 +97,9 @@ func TestAnImportIgnoresAQuotaThatNoLongerFits(t *testing.T) {
 		a := newAPI(t, Config{})
 		a.want(201, "PUT /v1/limits/q", `{"algorithm":"fixed_window","rate":"100/d","plans":{"pro":{"rate":"900/d"}}}`, "")
 		const put = "PUT /v1/keys?limit=q&used=50"
-		a.want(200, put+"&key=burst&request_quota=500/d,burst=70", "", `"used":50,"burst":100`)
-		a.want(200, put+"&key=period&request_quota=500/h&plan=pro", "", `"used":50,"burst":900`)
+		a.want(200, put+"&key=burst&request_quota=500/d,burst=70", "", `"used":50,"burst":100,"quota_ignored":true}`)
+		a.want(200, put+"&key=period&request_quota=500/h&plan=pro", "", `"used":50,"burst":900,"quota_ignored":true}`)
+		a.want(200, put+"&key=fits&request_quota=500/d", "", `"used":50,"burst":500}`)
 	})
 }
 

@@ -100,13 +100,13 @@ func readOverrideBatch(r *http.Request) (items []*object, options registry.Impor
 }
 
 // completeEntries gives the entries the key and the end that putOverride would. Only an address that rules would write
-// differently, or the end of a window, needs a lookup.
+// differently, or the end of a window, needs a lookup. A Plain entry, as from an export, stays as it is written.
 func (h *Handler) completeEntries(ctx context.Context, byLimit map[string][]*batchEntry) error {
 	var open []*batchEntry
 	for limit, entries := range byLimit {
 		use := h.useOf(limit)
 		for _, e := range entries {
-			if normal := use.normalize(e.override); !sameKeys(&normal, &e.override) {
+			if normal := use.normalize(e.override); !e.override.Plain && !sameKeys(&normal, &e.override) {
 				e.result.Normalized = optionalBody(&inspector.Override{Limit: limit, Override: normal})
 			}
 			if e.forWindow || e.result.Normalized != nil {

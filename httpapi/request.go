@@ -170,6 +170,15 @@ func (q *query) optional(name string) string {
 	return q.Get(name)
 }
 
+// flag returns a parameter that is true or false. The default is false.
+func (q *query) flag(name string) bool {
+	text := q.optional(name)
+	if text != "true" && text != "false" && text != "" {
+		q.fail(name, "%s must be true or false.", name)
+	}
+	return text == "true"
+}
+
 // required returns the single value of a parameter, which must not be empty.
 func (q *query) required(name string) string {
 	if q.Get(name) == "" {

@@ -73,6 +73,7 @@ type KeyImported struct {
 	PlanChanged bool  `json:"plan_changed"`
 	Used        int64 `json:"used"`
 	Burst       int64 `json:"burst"`
+	Unfit       bool  `json:"quota_ignored,omitempty"`
 }
 
 // KeysImported is the response of PUT /v1/keys/batch.

@@ -16,8 +16,8 @@ import (
 // maxRows bounds the memory of an import, which holds all rows so that an invalid one keeps the others out.
 const maxRows = 20_000_000
 
-// usageColumns are the columns of an export. Those of earlier versions have billing_day, which reset_at implies.
-var usageColumns = append(strings.Split(strings.TrimSpace(keysAsCSV.head), ","), "billing_day")
+// usageColumns are the columns of an export, and plain. Earlier exports have billing_day, which reset_at implies.
+var usageColumns = append(strings.Split(strings.TrimSpace(keysAsCSV.head), ","), "billing_day", "plain")
 
 // formerResetColumn is in the oldest exports. It is ignored, because they do not say from when it counts.
 const formerResetColumn = "reset_after_ms"

@@ -124,6 +124,24 @@ func TestImportRejectsInvalidFiles(t *testing.T) {
 	}
 }
 
+func TestARequestQuotaIsReadLikeTheRateOfAnOverride(t *testing.T) {
+	for cell, want := range map[string]string{
+		"10000/Month": "10000/month", `"10,000/month"`: "10000/month", "10 000/DAY": "10000/day", "0.5/S": "0.5/s",
+		"1e+06/5Min": "1000000/5min", "100/M": "100/M", "100/1M": "100/1M",
+	} {
+		overrides, err := overridesIn(t, "limit,key,rate\napi,a,"+cell)
+		expect.Is(t, cell, err, nil)
+		expect.Equal(t, "the rate "+cell, overrides[0].Rate, want)
+		rows, err := readUsage(tempFile(t, "key,used,request_quota\na,1,"+cell), &client.Limit{}, io.Discard)
+		if strings.HasSuffix(want, "M") { // a month or a minute
+			expect.Equal(t, cell+" is rejected", strings.Contains(fmt.Sprint(err), "unknown unit"), true)
+			continue
+		}
+		expect.Is(t, cell, err, nil)
+		expect.Equal(t, "the request_quota "+cell, rows[0].quota, want)
+	}
+}
+
 func TestImportRejectsAnExportThatEndsWithinALine(t *testing.T) {
 	for head, row := range map[string]string{
 		"key,plan,used,remaining,burst,reset_at,key_query\n":               "acme,,95,5,100,,key=acme\n",
@@ -186,14 +204,14 @@ func TestImportReadsRowsThatAllEndWithASeparator(t *testing.T) {
 }
 
 func overridesIn(t *testing.T, text string) ([]*client.Override, error) {
-	all, err := readOverrides(tempFile(t, text), io.Discard)
+	file, err := readOverrides(tempFile(t, text), io.Discard)
 	if err != nil {
 		return nil, err
 	}
-	for _, o := range all {
+	for _, o := range file.entries {
 		*o = writable(*o)
 	}
-	return all, nil
+	return file.entries, nil
 }
 
 func TestOverrideImportReadsFilesAsTheyAreSaved(t *testing.T) {

@@ -61,29 +61,40 @@ var (
 		"limit key key_query prefix plan rate burst max guaranteed block until for note plain")
 )
 
+// An overrideFile has the entries of a file, and says where each is, such as "line 3". A message names an entry by its
+// place, because its key may be a credential.
+type overrideFile struct {
+	entries []*client.Override
+	places  map[*client.Override]string
+}
+
+func (f *overrideFile) add(o *client.Override, unit string, number int) {
+	f.entries, f.places[o] = append(f.entries, o), fmt.Sprint(unit, " ", number)
+}
+
 // readOverrides reads a whole list, in JSON or CSV. It tells log what it has ignored or assumed.
-func readOverrides(path string, log io.Writer) (all []*client.Override, _ error) {
+func readOverrides(path string, log io.Writer) (*overrideFile, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	t := table{zone: time.UTC}
+	t, f := table{zone: time.UTC}, &overrideFile{places: map[*client.Override]string{}}
 	text, err := io.ReadAll(io.LimitReader(plaintext.NewReader(file), maxOverridesFile+1))
 	switch {
 	case err != nil:
 	case len(text) > maxOverridesFile:
 		err = fmt.Errorf("it is larger than %d MiB: list each limit in a file of its own", maxOverridesFile>>20)
 	case bytes.IndexAny(bytes.TrimSpace(text), "{[") == 0 || strings.HasSuffix(path, ".json"):
-		all, err = readOverrideJSON(text)
+		err = f.readJSON(text)
 	default:
-		all, err = readOverrideRows(&t, text)
+		err = f.readRows(&t, text)
 	}
-	return all, t.finish(path, err, log)
+	return f, t.finish(path, err, log)
 }
 
-// readOverrideJSON reads an overridePage, or a bare list of entries.
-func readOverrideJSON(text []byte) (all []*client.Override, err error) {
+// readJSON reads an overridePage, or a bare list of entries.
+func (f *overrideFile) readJSON(text []byte) (err error) {
 	doc := decode.Document{SkipNull: true, Place: decode.PlaceIn(text)}
 	doc.Problem = func(at decode.Value, path, problem string) {
 		if err == nil {
@@ -92,19 +103,19 @@ func readOverrideJSON(text []byte) (all []*client.Override, err error) {
 	}
 	rest, syntax := decode.StreamJSON(text, func(entry decode.Value) {
 		if err == nil {
-			all = append(all, readEntry(doc.Root(entry, "")))
+			f.add(readEntry(doc.Root(entry, "")), "entry", len(f.entries)+1)
 		}
 	})
 	if syntax != nil || rest.Shape == decode.Sequence {
-		return all, cmp.Or(syntax, err)
+		return cmp.Or(syntax, err)
 	}
 	lowerNames(rest)
 	root, page := doc.Root(rest, ""), overridePage{}
 	root.Decode(pageFields, &page)
 	if root.Field("overrides").Shape != decode.Sequence || page.Next != "" {
-		return nil, errors.New("it is not one whole list, as `jatah override list --json` prints it")
+		return errors.New("it is not one whole list, as `jatah override list --json` prints it")
 	}
-	return all, err
+	return err
 }
 
 // lowerNames changes the names of a group's members in place, because some languages begin them with a capital letter.
@@ -145,21 +156,20 @@ func asListed(parts []string, isList bool) any {
 	return convert.All(parts, func(part string) any { return part })
 }
 
-// readOverrideRows reads a table with one override in each row.
-func readOverrideRows(t *table, text []byte) (all []*client.Override, _ error) {
+// readRows reads a table with one override in each row.
+func (f *overrideFile) readRows(t *table, text []byte) error {
 	isRow := func(row sheet.Row) bool {
 		o, err := parseOverrideRow(t, row)
 		return err == nil && (o.Plan != "" || o.Rate != "" || o.Block)
 	}
 	if err := t.open(bytes.NewReader(text), overrideColumns, "limit", isRow); err != nil {
-		return nil, err
+		return err
 	}
-	err := t.each(func(row sheet.Row) error {
+	return t.each(func(row sheet.Row) error {
 		o, err := parseOverrideRow(t, row)
-		all = append(all, o)
+		f.add(o, "line", row.Line)
 		return err
 	})
-	return all, err
 }
 
 func parseOverrideRow(t *table, row sheet.Row) (_ *client.Override, err error) {
@@ -187,8 +197,8 @@ func parseOverrideRow(t *table, row sheet.Row) (_ *client.Override, err error) {
 			o.Max, err = t.readSigned(text)
 		case column == "until":
 			o.Until, err = t.readTime(text)
-		case column == "plain": // any other text counts as false, and the node says so where that matters
-			o.Plain, _ = strconv.ParseBool(text)
+		case column == "plain":
+			o.Plain = isPlainCell(text)
 		case column == "block":
 			if o.Block, err = strconv.ParseBool(text); err != nil {
 				err = errors.New("want true or false")

@@ -24,6 +24,8 @@ var (
 	notDigit = regexp.MustCompile(`\D`)
 	// finePerSecond matches a rate such as 2.500/s, but not 2.000/s.
 	finePerSecond = regexp.MustCompile(`\.\d*[1-9]0*r?/s$`)
+	// monthOrMinute matches the unit M, which stays, so that it is rejected.
+	monthOrMinute = regexp.MustCompile(`[/\d\s]M(\PL|$)`)
 
 	errNotWhole  = errors.New("want a whole number, at least 0")
 	errAmbiguous = errors.New("which may be thousands or a fraction")
@@ -49,11 +51,15 @@ func (r *Reader) Whole(cell string) (int64, error) {
 	return n, nil
 }
 
-// Rates rewrites a cell such as 10/s+1 200/h with each count in digits, as [Reader.Whole] reads it. It fails only if a
-// count is ambiguous, and keeps any other text, such as 0.5/s.
+// Rates rewrites a cell such as 10/s+1 200/h with each count in digits, as [Reader.Whole] reads it, and each unit
+// in lower case. It fails only if a count is ambiguous, and keeps any other text, such as 0.5/s.
 func (r *Reader) Rates(cell string) (string, error) {
 	rates := userinput.SplitRates(cell)
 	for i, rate := range rates {
+		if !monthOrMinute.MatchString(rate) {
+			rate = strings.ToLower(rate)
+		}
+		rates[i] = rate
 		count, period, hasPeriod := strings.Cut(rate, "/")
 		count = strings.TrimSuffix(strings.TrimSpace(count), "r") // as in nginx's 30r/m
 		// Fractions per second are common, and the countries that group digits with dots separate cells with semicolons.
