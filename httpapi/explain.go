@@ -37,7 +37,13 @@ func (h *Handler) explain(r *http.Request) (any, *problem) {
 		return nil, h.problemOf(err, q.Limit)
 	}
 	body := h.explanationsOf(q.Key, &all)
-	addBans(&body, <-active)
+	if q.Limit != "" && !slices.ContainsFunc(all.Explanations, func(e inspect.Explanation) bool { return e.InUse }) {
+		body.Credential = h.node.Inspect().HashedKey(r.Context(), q.Limit, q.Key) != q.Key
+	}
+	if body.Credential {
+		body.Text = slices.Insert(body.Text, 0, "Rules hash the keys of this limit, so give the digest, or add --hash.")
+	}
+	addBans(&body, all.Explanations, <-active)
 	return body, nil
 }
 
@@ -66,9 +72,9 @@ func (b *activeBan) covers(e *bodies.Explanation) bool {
 	return b.Limit == e.Limit && string(b.Key) == jatah.Key(e.Key...)
 }
 
-// addBans puts the bans before all other sentences, because a rule denies a banned key whatever its limits say. active
-// has the longest ban first.
-func addBans(all *bodies.Explanations, active []activeBan) {
+// addBans puts the bans before all other sentences, because a rule denies a banned key whatever its limits say. from
+// has what the explanations were made of, and active has the longest ban first.
+func addBans(all *bodies.Explanations, from []inspect.Explanation, active []activeBan) {
 	for _, ban := range slices.Backward(active) {
 		all.Text = slices.Insert(all.Text, 0, ban.sentence())
 	}
@@ -79,8 +85,9 @@ func addBans(all *bodies.Explanations, active []activeBan) {
 			continue
 		}
 		ban := active[longest]
-		if ban.Left > e.RetryAfter.Duration { // the limit's first sentence would promise the next request too early
-			e.RetryAfter.Duration, e.Text = ban.Left, e.Text[1:]
+		if ban.Left > e.RetryAfter.Duration { // the limit's outlook would promise the next request too early
+			e.RetryAfter.Duration = ban.Left
+			e.Text = slices.DeleteFunc(e.Text, func(sentence string) bool { return sentence == from[i].Outlook })
 		}
 		e.Verdict, e.BannedBy = inspect.VerdictDenied, ban.Rule
 		e.Text = slices.Insert(e.Text, 0, fmt.Sprintf("Banned from the requests of the rule %q until %s UTC, whatever "+

@@ -58,6 +58,20 @@ func TestExplainAndResetNameABan(t *testing.T) {
 	})
 }
 
+func TestABanReplacesTheOutlookOfItsLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t, Config{}, perHour("api", 2))
+		a.setRuleSet(banning(a))
+		a.exhaust("bob")
+		text := func() string { return strings.Join(a.explain("?key=bob").Explanations[0].Text, " ") }
+		expect.Equal(t, "the limit waits longer", strings.Contains(text(), "passes in"), true)
+		a.want(200, "DELETE /v1/keys?limit=api&key=bob&key=x", "")
+		if got := text(); strings.Contains(got, "passes") || !strings.Contains(got, "Last denied") {
+			t.Errorf("got %q, want the ban in place of the outlook, and the other sentences", got)
+		}
+	})
+}
+
 func TestABanCoversOnlyItsLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, perHour("api", 2), perHour("other", 2))

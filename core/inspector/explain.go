@@ -116,6 +116,7 @@ func (in *Inspector) Explain(ctx context.Context, q inspect.ExplainQuery) (inspe
 	for _, k := range probes {
 		k.adopted = in.parts.Adopted(k.Limit)
 		k.Text = k.sentences(now)
+		k.Outlook = k.Text[0]
 		all.Explanations = append(all.Explanations, k.Explanation)
 	}
 	if !slices.ContainsFunc(probes, (*probe).maySeeRequests) {

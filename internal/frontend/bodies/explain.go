@@ -17,6 +17,7 @@ type Explanations struct {
 	DenialsSince time.Time     `json:"denials_since"`         // earlier denials may have been evicted or lost
 	Text         []string      `json:"text"`                  // a summary for people
 	Suggestions  []Suggestion  `json:"suggestions,omitempty"` // only if no node has seen the key
+	Credential   bool          `json:"credential,omitempty"`  // Key is probably one, so do not show it
 }
 
 // A Suggestion is a top or recently denied key that contains the text of a key that no node has seen.

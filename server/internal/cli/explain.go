@@ -4,11 +4,14 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/frontend/bodies"
 )
 
@@ -16,26 +19,41 @@ const explainHelp = `Says why a key is denied: whether a request like the last d
 how much the key has used, and its quota and where that comes from. It changes nothing.
 
 It looks through all limits, also for keys that have KEY as one of their parts.
-Several arguments are the parts of one key.`
+Several arguments are the parts of one key. If no node knows that key, the first may be a limit, as in "jatah take".`
 
 func explainCommand() *cobra.Command {
 	var node api
 	var limit string
 	var asJSON bool
+	var typed []string // the arguments before --hash has changed them
 	cmd := &cobra.Command{
 		Use:               "explain KEY...",
 		Short:             "say why a key is denied, and what it has left",
 		Long:              explainHelp,
 		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, key []string) error {
-			if len(key) == 0 {
+		Args: func(_ *cobra.Command, args []string) error {
+			if typed = slices.Clone(args); len(args) == 0 {
 				return usagef("needs a key, as in: jatah explain alice")
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, key []string) error {
+			explain := func(query url.Values) (bodies.Explanations, client.Response, error) {
+				return ask[bodies.Explanations](cmd.Context(), &node, http.MethodGet, "/v1/explain?"+query.Encode(), nil,
+					http.StatusOK)
 			}
 			query := url.Values{"key": key}
 			if limit != "" {
 				query.Set("limit", limit)
 			}
-			return show(cmd, &node, "/v1/explain?"+query.Encode(), asJSON, printExplanations)
+			all, r, err := explain(query)
+			mayNameLimit := err == nil && len(all.Explanations) == 0 && limit == "" && len(key) > 1
+			if rest := typed[1:]; mayNameLimit && cmd.PreRunE(cmd, rest) == nil { // --hash counts the parts of the rest
+				if under, again, err := explain(url.Values{"key": rest, "limit": typed[:1]}); err == nil {
+					all, r = under, again
+				}
+			}
+			return showAnswer(cmd, all, r, err, asJSON, printExplanations)
 		},
 	}
 	node.register(cmd)
@@ -47,7 +65,11 @@ func explainCommand() *cobra.Command {
 
 func printExplanations(w io.Writer, all bodies.Explanations) {
 	for _, e := range all.Explanations {
-		fmt.Fprintf(w, "limit %s, key %s\n", e.Limit, showKey(e.Key))
+		key := "key " + showKey(e.Key)
+		if all.Credential {
+			key = "the given key"
+		}
+		fmt.Fprintf(w, "limit %s, %s\n", e.Limit, key)
 		for i, sentence := range e.Text {
 			fmt.Fprintf(w, "  %s\n", sentence)
 			if i == 0 && e.Burst > 0 && !e.Unresponsive {
