@@ -80,9 +80,12 @@ export class Permits {
       } catch (error) {
         signal.throwIfAborted();
         if (error instanceof DeniedError) {
+          const { blocked, retryAfterMs, reason } = error.decision;
+          const isFinal = blocked && retryAfterMs === null && !background;
+          if (isFinal) throw new InvalidError(`waiting will not help: ${reason}`);
           failures = 0;
           const isEarly = waits && monotonic() - sent < ms; // the key is blocked, or the node stops
-          if (isEarly) pauseMs = Math.min(error.decision.retryAfterMs || RETRY_MS, BLOCKED_PAUSE_MS);
+          if (isEarly) pauseMs = Math.min(retryAfterMs || RETRY_MS, BLOCKED_PAUSE_MS);
         } else if (error instanceof UnavailableError || background) {
           this.#report("acquire", error);
           pauseMs = ((1 + Math.random()) / 2) * Math.min(25 * 2 ** ++failures, RETRY_MS);

@@ -151,6 +151,8 @@ class Holder:
             return (yield from self._accept(answer, decision, sent))
         if not self._waits:
             raise DeniedError(decision)
+        if decision.blocked and decision.retry_after is None:
+            raise InvalidError(f"waiting will not help: {decision.reason}")
         self._failures, self._last_failure = 0, None
         if not wait or monotonic() - sent >= wait.seconds:
             return 0.0
