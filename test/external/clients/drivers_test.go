@@ -41,6 +41,12 @@ type op struct {
 	Takes    []op          `json:"takes,omitempty"`
 	Block    int           `json:"block_ms,omitempty"` // how long the event loop is blocked once the call has begun
 
+	// "acquire" keeps its permit. "lost" asks about the newest one that is kept, and "release" ends it.
+	// "job" acquires a permit, returns the number of jobs so far, and releases it.
+	Wait bool  `json:"wait,omitempty"`
+	Max  int64 `json:"max,omitempty"`
+	For  int   `json:"for_ms,omitempty"` // the length of a "pause"
+
 	// "together" runs calls concurrently.
 	Calls  []op `json:"calls,omitempty"`
 	After  int  `json:"after_ms,omitempty"`   // when this call begins

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/lib/chans"
 )
 
 type goDriver struct {
@@ -28,6 +29,8 @@ type goDriver struct {
 	errors    atomic.Int64
 	lastError atomic.Value
 	served    atomic.Int64
+	jobs      atomic.Int64
+	permits   []*client.Permit
 }
 
 func (g *goDriver) call(o op) (r reply, err error) {
@@ -81,6 +84,17 @@ func (g *goDriver) call(o op) (r reply, err error) {
 		err = json.Unmarshal(text, &r.Fields)
 	case "wait":
 		d = l.Wait(ctx, o.Key, o.Cost)
+	case "acquire", "job":
+		return g.acquire(ctx, l, o), nil
+	case "lost":
+		d.OK = chans.Closed(g.permits[len(g.permits)-1].Done())
+	case "release":
+		last := len(g.permits) - 1
+		d.Err, g.permits = g.permits[last].Release(ctx), g.permits[:last]
+		d.OK = d.Err == nil || errors.Is(d.Err, client.ErrPermit)
+	case "pause":
+		d.Err = l.Pause(ctx, o.Key, time.Duration(o.For)*time.Millisecond)
+		d.OK = d.Err == nil
 	case "refund":
 		d = l.Refund(ctx, o.Key, o.Cost)
 	case "charge":
@@ -104,6 +118,29 @@ func (g *goDriver) call(o op) (r reply, err error) {
 		r.Error, r.Detail = kindOf(d.Err), d.Err.Error()
 	}
 	return r, err
+}
+
+func (g *goDriver) acquire(ctx context.Context, l *client.Limiter, o op) reply {
+	if o.Max > 0 {
+		l = l.With(client.Quota{Max: o.Max})
+	}
+	acquire := l.Acquire
+	if o.Wait {
+		acquire = l.AcquireWait
+	}
+	p, d := acquire(ctx, o.Key, 0)
+	switch {
+	case d.Err != nil && ctx.Err() != nil:
+		return reply{Error: "deadline", Detail: d.Err.Error()}
+	case d.Err != nil:
+		return reply{Error: kindOf(d.Err), Detail: d.Err.Error()}
+	case d.OK && o.Op == "job":
+		defer p.Release(ctx)
+		return reply{Allowed: true, Count: g.jobs.Add(1)}
+	case d.OK:
+		g.permits = append(g.permits, p)
+	}
+	return reply{Allowed: d.OK}
 }
 
 func kindOf(err error) string {

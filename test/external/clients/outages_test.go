@@ -158,6 +158,7 @@ func rollingRestart(s *scene) {
 			s.want(op{Op: "take", Limit: "large", Key: call.Key, Cost: refundable}, "allowed")
 		}
 	}
+	defer s.keepPermit()()
 	var rounds int64
 	uncertain := make([]int64, len(calls))
 	for restarting := true; restarting && !s.Failed(); rounds++ {
@@ -278,6 +279,7 @@ func killedNode(s *scene) {
 		return peek() && state.Owner == "n1"
 	})
 	s.startAtFirstNode(0)
+	defer s.keepPermit()()
 	defer s.keepVisiting()()
 	got := map[string]int64{}
 	for i := range 30 {

@@ -35,6 +35,7 @@ var (
 	dynamic    = []string{"python-sync", "python-async", "node"} // in Go, the compiler finds these mistakes
 	eventLoops = []string{"python-async", "node"}
 	cheapTasks = []string{"go", "python-async", "node"} // thousands of callers need no threads
+	halfClose  = dynamic                                // net/http cannot close one direction of a connection
 )
 
 // The scenarios share one cluster, so those that damage it come last.
@@ -54,6 +55,18 @@ var scenarios = []scenario{
 	{name: "busy event loop", run: busyEventLoop, only: eventLoops},
 	{name: "host's network", run: hostNetwork},
 	{name: "CommonJS", run: commonJS, only: []string{"node"}},
+
+	// permits_test.go
+	{name: "permits", run: permits},
+	{name: "failed waits for permits", run: failedPermitWaits, unreleased: true},
+	{name: "permits in turn", run: permitsInTurn, unreleased: true},
+	{name: "renewed permit", run: renewedPermit},
+	{name: "lost permit", run: lostPermit, unreleased: true},
+	{name: "forgotten permit", run: forgottenPermit, unreleased: true},
+	{name: "late grant", run: lateGrant, unreleased: true},
+	{name: "grant after a cancellation", run: grantAfterCancellation, only: halfClose, unreleased: true},
+	{name: "interrupted waits", run: interruptedWaits, unreleased: true},
+	{name: "pause", run: pause, unreleased: true},
 
 	// batched_test.go
 	{name: "concurrent calls", run: concurrentCalls},
@@ -151,6 +164,9 @@ const limits = `limits:
 - {name: total, rate: 1/day, burst: 1000, mode: strict}
 - {name: trial-child, rate: 10/day, mode: strict, dry_run: true, parent: total}
 - {name: local, rate: 300/day, mode: split}
+- {name: jobs, algorithm: concurrency, max: 1, ttl: 1h, fallback: wait, plans: {pro: {max: 2}}}
+- {name: brief, algorithm: concurrency, max: 1, ttl: 3s, fallback: wait}
+- {name: lasting, algorithm: concurrency, max: 1, ttl: 15s, fallback: wait}
 `
 
 const token = "0123456789abcdef0123456789abcdef"

@@ -103,8 +103,8 @@ func (s *scene) together(calls []op) []reply {
 
 // state is what the owner knows about a key.
 type state struct {
-	Spent     int64
-	Requested client.Quota
+	Spent, Held int64
+	Requested   client.Quota
 }
 
 // state reads a key without the client under test.

@@ -7,11 +7,15 @@ import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
 import { setImmediate, setTimeout } from "node:timers/promises";
 import { isModuleNamespaceObject } from "node:util/types";
-import { addressKey, DeadlineError, hashed, InvalidError, limitExpress, limitFetch, UnavailableError } from "jatah";
+import {
+  addressKey, DeadlineError, DeniedError, hashed, InvalidError, limitExpress, limitFetch, UnavailableError,
+} from "jatah";
 
 let client;
 const errors = [];
 let served = 0;
+const permits = [];
+let jobs = 0;
 
 const mapValues = (object, f) => Object.fromEntries(Object.entries(object ?? {}).map(([k, v]) => [k, f(v, k)]));
 
@@ -103,6 +107,10 @@ async function decide(call) {
   return { allowed, remaining, ratelimit: new Headers(headers).get("RateLimit") };
 }
 
+function acquire({ limit, key, wait, plan, max, deadline_ms: timeoutMs, give_up_ms: giveUpMs }) {
+  return client.acquire(limit, key, { wait, plan, max, timeoutMs, signal: giveUpMs && AbortSignal.timeout(giveUpMs) });
+}
+
 async function flood(call) {
   let first;
   for (let round = 0; round < 100 && !first; round++) {
@@ -155,6 +163,21 @@ async function run(call) {
       const start = (one) => (one.after_ms ? setTimeout(one.after_ms, one).then(outcome) : outcome(one));
       return { replies: await Promise.all(call.calls.map(start)) };
     }
+    case "acquire":
+      permits.push(await acquire(call));
+      return { allowed: true };
+    case "job": {
+      await using permit = await acquire(call);
+      return { allowed: permit.decision.allowed, count: ++jobs };
+    }
+    case "lost":
+      return { allowed: permits.at(-1).signal.aborted };
+    case "release":
+      await permits.pop().release();
+      return { allowed: true };
+    case "pause":
+      await client.pause(call.limit, call.key, call.for_ms);
+      return { allowed: true };
     case "flood":
       return flood(call);
     case "take_and_refund": {
@@ -172,6 +195,7 @@ async function run(call) {
 }
 
 function kind(error) {
+  if (error instanceof DeniedError) return "";
   if (error instanceof InvalidError || error instanceof TypeError) return "invalid";
   if (error instanceof DeadlineError || ["AbortError", "TimeoutError"].includes(error.name)) return "deadline";
   if (error instanceof UnavailableError) return error.uncertain ? "uncertain" : "unavailable";

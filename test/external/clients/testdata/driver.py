@@ -6,6 +6,7 @@ drivers_test.go describes the commands.
 import asyncio
 import contextlib
 import inspect
+import itertools
 import json
 import math
 import socket
@@ -21,6 +22,8 @@ import jatah
 SYNC = sys.argv[1] == "sync"
 errors = []
 served = []
+permits = []  # each with the block that holds it
+jobs = itertools.count(1)
 background = []  # the event loop keeps only weak references to tasks
 urlpatterns = []  # for Django
 
@@ -134,7 +137,34 @@ async def resolve(value):
     return await value if inspect.isawaitable(value) else value
 
 
+def timeout(q):
+    give_up_ms = q.get("give_up_ms", 0) if SYNC else 0  # a thread cannot be cancelled
+    return q.get("deadline_ms", give_up_ms) / 1000 or None
+
+
+async def acquire(client, q):
+    options = {name: q[name] for name in ("wait", "plan", "max") if name in q}
+    manager = client.permit(q["limit"], q["key"], timeout=timeout(q), **options)
+    async with contextlib.AsyncExitStack() as block:
+        permit = block.enter_context(manager) if SYNC else await block.enter_async_context(manager)
+        if q["op"] == "job":
+            return {"allowed": permit.decision.allowed, "count": next(jobs)}
+        permits.append((permit, block.pop_all()))
+        return {"allowed": True}
+
+
 async def call(client, q):
+    match q["op"]:
+        case "acquire" | "job":
+            return await acquire(client, q)
+        case "lost":
+            return {"allowed": permits[-1][0].lost.is_set()}
+        case "release":
+            await permits.pop()[1].aclose()
+            return {"allowed": True}
+        case "pause":
+            await resolve(client.pause(q["limit"], q["key"], q["for_ms"] / 1000))
+            return {"allowed": True}
     if q["op"] in ("take_all", "take_and_refund"):
         takes = [jatah.Take(t["limit"], t["key"], t["cost"]) for t in q["takes"]]
         result = await resolve(client.take_all(takes))
@@ -149,8 +179,7 @@ async def call(client, q):
         state = await resolve(client.peek(**args))
         return {"allowed": state.remaining > 0, "remaining": state.remaining}
     if q["op"] == "wait":
-        give_up_ms = q.get("give_up_ms", 0) if SYNC else 0  # a thread cannot be cancelled
-        args["timeout"] = q.get("deadline_ms", give_up_ms) / 1000 or None
+        args["timeout"] = timeout(q)
     d = await resolve(getattr(client, q["op"])(**args))
     return {"allowed": d.allowed, "remaining": d.remaining, "ratelimit": d.headers.get("ratelimit")}
 
@@ -158,6 +187,8 @@ async def call(client, q):
 async def outcome(work):
     try:
         return await work
+    except jatah.DeniedError as error:
+        return {"allowed": error.decision.allowed}
     except jatah.UnavailableError as error:
         return {"error": "uncertain" if error.uncertain else "unavailable", "detail": str(error)}
     except (TimeoutError, jatah.DeadlineError) as error:
