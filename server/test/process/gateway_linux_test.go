@@ -38,6 +38,11 @@ func usageEvent(tokens int) string {
 	return fmt.Sprintf(`data: {"choices":[],"usage":{"total_tokens":%d}}`+"\n\n", tokens)
 }
 
+// deltaEvent is an event whose delta has the given fields.
+func deltaEvent(fields string) string {
+	return `data: {"choices":[{"index":0,"delta":{` + fields + `}}]}` + "\n\n"
+}
+
 func TestGatewayRecipes(t *testing.T) {
 	besideOthers(t)
 	source, err := filepath.Abs("../../../examples/gateway")
@@ -104,6 +109,18 @@ func testGateway(t *testing.T, command ...string) *testedGateway {
 		{"usage without any number", wordEvent + `data: {"usage":{}}` + "\n\n" + doneEvent, false, unreported},
 		{"break without usage", wordEvent, true, unreported},
 		{"break after some usage", wordEvent + usageEvent(30) + wordEvent, true, 31},
+		{"break during reasoning", strings.Repeat(deltaEvent(`"reasoning":" the"`), 300), true, chatPrompt + 300},
+		{"break during reasoning with details", strings.Repeat(deltaEvent(`"reasoning":" the","reasoning_details":`+
+			`[{"type":"reasoning.text","text":" the","format":"unknown","index":0}]`), 300), true, chatPrompt + 300},
+		{"reasoning under two names", deltaEvent(`"reasoning":" the","reasoning_content":" the"`), true, unreported},
+		{"reasoning only in its details", deltaEvent(`"reasoning_details":[{"summary":"12345678"},` +
+			`{"type":"reasoning.encrypted","data":"0123456789abcdef"}]`), true, chatPrompt + 2},
+		{"reasoning beside the answer", deltaEvent(`"reasoning":" the","content":"word"`), true, chatPrompt + 2},
+		{"content in parts", deltaEvent(`"content":[{"type":"text","text":"12345678"}]`), true, chatPrompt + 2},
+		{"two equal tool calls", deltaEvent(`"tool_calls":[` +
+			`{"index":0,"id":"call_0","type":"function","function":{"name":"find","arguments":"{\"a\":12}"}},` +
+			`{"index":1,"id":"call_1","type":"function","function":{"name":"find","arguments":"{\"a\":12}"}}]`),
+			true, chatPrompt + 6},
 	} {
 		g.run(t, c.name, func(t *testing.T) {
 			if c.breaks {
