@@ -29,8 +29,8 @@ import (
 const adviseHelp = `Reads access logs, shows what users really do, and proposes a limit. Then it replays the logs
 against the proposal and each --limit, and shows who would have been denied. It needs no node.
 
-It reads the combined format of nginx and Apache, and the JSON lines of Caddy and Traefik, also
-compressed with gzip, and as Docker, Kubernetes and syslog collect them.
+It reads the combined format of nginx and Apache, the JSON lines of Caddy and Traefik, and gin's
+default log, also compressed with gzip, and as Docker, Kubernetes and syslog collect them.
 It reads standard input if LOG is -, or if you pipe a log to it.
 
   jatah advise /var/log/nginx/access.log*

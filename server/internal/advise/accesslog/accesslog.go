@@ -1,8 +1,9 @@
 // Package accesslog parses the access logs of web servers and yields their requests in time order.
 //
-// A format is a list of JSON fields or a regular expression. The combined format of nginx and Apache, and the JSON of
-// Caddy and Traefik, are built in. A line may be in the wrapper of Docker, Kubernetes or syslog. Memory use is
-// constant. Logs are untrusted: a string from this package may contain any bytes, so escape it before displaying it.
+// A format is a list of JSON fields or a regular expression. The combined format of nginx and Apache, the JSON of
+// Caddy and Traefik, and gin's default log are built in. A line may be in the wrapper of Docker, Kubernetes or syslog.
+// Memory use is constant. Logs are untrusted: a string from this package may contain any bytes, so escape it before
+// displaying it.
 package accesslog
 
 import (
@@ -65,7 +66,7 @@ type Summary struct {
 	// TooLate counts requests that were left out because their time is far from that of the lines around them.
 	TooLate         int64    `json:"too_late"`
 	FirstUnreadable Line     `json:"first_unreadable,omitzero"`
-	Formats         []string `json:"formats"` // of "combined", "Caddy", "Traefik" and "custom"
+	Formats         []string `json:"formats"` // of "combined", "Caddy", "Traefik", "gin" and "custom"
 }
 
 // Line is a line of a source, numbered from 1. Text is truncated to 300 bytes.

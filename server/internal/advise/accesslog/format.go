@@ -38,6 +38,12 @@ type format struct {
 
 const combined = "combined"
 
+// ginLine matches a line of gin's default logger, also with the color codes that it writes to a terminal:
+//
+//	[GIN] 2026/03/02 - 12:00:00 | 200 |    1.2ms |     203.0.113.1 | GET      "/items/1"
+var ginLine = regexp.MustCompile(
+	`^\[GIN\] (?P<time>[^|]+) \|\S* +(?P<status>\d+) [^|]*\|[^|]*\| *(?P<address>\S*) \|[^"]*"(?P<path>[^"]*)"`)
+
 // formatsFor returns the format of the options, or the built-in formats.
 func formatsFor(o Options) ([]format, error) {
 	formats := []format{
@@ -49,6 +55,7 @@ func formatsFor(o Options) ([]format, error) {
 		{name: "Traefik", places: [fieldCount]string{"StartUTC", "ClientHost", "RequestPath", "DownstreamStatus",
 			"ClientUsername", "request_" + o.ClientHeader},
 			others: [fieldCount][]string{timeField: {"StartLocal", "time"}, addressField: {"ClientAddr"}}},
+		{name: "gin", pattern: ginLine, places: [fieldCount]string{"time", "address", "path", "status"}},
 	}
 	if o.ClientHeader != forwardedFor {
 		formats[0].places[forwardedField] = ""

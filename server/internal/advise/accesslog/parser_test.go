@@ -68,6 +68,11 @@ var readable = []struct {
 		Entry{Time: noon.Add(time.Second / 2), Address: "192.0.2.1", Path: "/a"}},
 	{"Traefik with few fields", `{"ClientAddr":"[::1]:4","DownstreamStatus":200,"time":"2026-03-02T12:00:00Z"}`, "",
 		Entry{Address: "[::1]:4", Status: 200}},
+	{"gin", `[GIN] 2026/03/02 - 12:00:00 | 200 |   1.2ms |     203.0.113.1 | GET      "/items/1?a=|"`, "",
+		Entry{Address: "203.0.113.1", Path: "/items/1", Status: 200}},
+	{"gin in color", "[GIN] 2026/03/02 - 12:00:00 |\x1b[90;43m 404 \x1b[0m|\x1b[90;47m   41.5µs \x1b[0m| " +
+		"2001:db8:1:2:3:4:5:6 |\x1b[97;46m OPTIONS \x1b[0m \"/a b\"", "",
+		Entry{Address: "2001:db8:1:2:3:4:5:6", Path: "/a b", Status: 404}},
 }
 
 func TestEachFormatIsRead(t *testing.T) {
@@ -111,6 +116,7 @@ func TestTimeFormats(t *testing.T) {
 		`1772452800250000000`: fraction, `"2026-03-02T13:00:00+01:00"`: 0, `"2026-03-02T12:00:00.250Z"`: fraction,
 		`"2026/03/02 12:00:00"`: 0, `"2026/03/02 12:00:00.250"`: fraction, `"02/Mar/2026:12:00:00.250"`: fraction,
 		`"2026-03-02\t12:00:00"`: 0, `"2026-03-02 12:00:00.250Z"`: fraction, `"2026-03-02 19:00:00 +0700"`: 0,
+		`"2026/03/02 - 12:00:00"`: 0,
 	} {
 		got, _, err := readAll(t, Options{Format: "time=a.t,address=ip"}, `{"ip":"::1","a":{"t":`+text+`}}`)
 		if err != nil {
