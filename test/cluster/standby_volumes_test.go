@@ -27,7 +27,7 @@ func (with setup) from(ordinal int) setup {
 	return func(i int, cfg *jatah.Config) { with(ordinal+i, cfg) }
 }
 
-// onlyFirst sets up n pods, and leaves the others as they are.
+// onlyFirst sets up n pods, and leaves the others as they are, as in the middle of a deployment that adds volumes.
 func (with setup) onlyFirst(n int) setup {
 	return func(i int, cfg *jatah.Config) {
 		if i < n {
@@ -103,6 +103,28 @@ func TestARestartOfAllKeepsUsage(t *testing.T) {
 				s.stop(within, pods...)
 				time.Sleep(10 * sec)
 				s.start(9, withVolume)
+				s.expectExactQuotas()
+			})
+		})
+	}
+}
+
+// In a small fleet, peers without a volume own keys too. One deployment that gives each a volume saves those keys.
+func TestAddingTheMissingVolumesKeepsAllUsage(t *testing.T) {
+	scale.SkipIfSmall(t)
+	scale.SkipUnderRace(t)
+	for _, size := range []int{5, 7} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			withVolume := volumesIn(t.TempDir())
+			inService(t, func(s *podService) {
+				pods := s.start(size, withVolume.onlyFirst(3))
+				s.spendHalf()
+				for i := 3; i < size; i++ {
+					s.stop(0, pods[i])
+					s.add(1, withVolume.from(i))
+				}
+				s.stop(0, s.pods()...)
+				s.start(size, withVolume)
 				s.expectExactQuotas()
 			})
 		})

@@ -129,7 +129,7 @@ func (r *run) prepare(ctx context.Context, dir string) error {
 	r.c, c.peers = c, r.o.Peers
 	for _, n := range c.nodes {
 		n.hasCPULimit = r.o.CPULimit
-		n.isDiskless = c.hasStandbys() && n.index >= fewestOwners // each peer with a state directory owns keys
+		n.isDiskless = c.hasStandbys() // each peer with a state directory owns keys
 	}
 	loaded := c.nodes
 	if r.o.Soak > 0 {
@@ -157,6 +157,8 @@ func (r *run) possible() (all []Kind) {
 			r.leftOut = append(r.leftOut, fmt.Sprintf("%s: needs -cpu-limit", k))
 		case t.network && r.c.lab == nil:
 			r.leftOut = append(r.leftOut, fmt.Sprintf("%s: needs root and network namespaces", k))
+		case (k == Blackout || k == Disk) && r.c.hasStandbys():
+			r.leftOut = append(r.leftOut, fmt.Sprintf("%s: needs state directories, with which no peer stands by", k))
 		case k == Disk && !r.c.disks:
 			r.leftOut = append(r.leftOut, fmt.Sprintf("%s: needs root and the right to mount", k))
 		case k == Clock && !canStepClock:
