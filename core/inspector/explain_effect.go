@@ -1,6 +1,7 @@
 package inspector
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -66,9 +67,10 @@ func (in *Inspector) Baseline(ctx context.Context, limit string, target spec.Ove
 	return b
 }
 
-// quotaIsGuessed reports whether the key has neither a record nor an override, which would show its quota.
+// quotaIsGuessed reports whether neither a record nor an override shows the key's quota. Its next request may then
+// bring any quota. A denial or an earlier explanation only tells which is likely, because a plan can change.
 func (b *Baseline) quotaIsGuessed() bool {
-	return b.key != nil && b.key.applied != nil && !b.key.InUse && b.key.quotaOverride == nil
+	return b.key != nil && b.key.applied != nil && !b.key.recordShowsQuota && b.key.quotaOverride == nil
 }
 
 // recallQuota gives the key the quota of its last denial, as [Inspector.Explain] does.
@@ -137,28 +139,45 @@ func (b *Baseline) AfterReset() (e Effect) {
 	return e
 }
 
-// SideEffects says what o would do beside raising its key: lower a rate, or unblock the key. "" means nothing.
+// SideEffects says what o may do beside raising or blocking its key: cut an entry short, lower a rate, or unblock the
+// key. "" means nothing. The text stays the same while the facts do, so a caller can tell whether it has shown it.
 func (b *Baseline) SideEffects(o spec.Override) string {
-	if b.key == nil || b.key.applied == nil || o.Block {
+	if b.key == nil {
 		return ""
 	}
-	limit, quota := b.limit.Current(), spec.QuotaOf(&o)
+	var t text
+	if old, ok := b.inspector.Override(b.key.Limit, o); ok && !o.Until.IsZero() && old.Until.After(o.Until) {
+		t.addf("This replaces a longer %s, which %s has set until %s.", spec.Kind(o.Block),
+			cmp.Or(old.By, "an application"), clockText(old.Until, time.Now()))
+	}
+	if b.key.applied != nil && !o.Block {
+		b.warnLowerQuota(&t, &o)
+		if b.key.Blocked && b.key.Block.Prefix != "" {
+			t.addf("This exempts the key from the block%s.", scopeText(b.key.block))
+		}
+	}
+	return strings.Join(t, " ")
+}
+
+// warnLowerQuota warns unless o is known to give the key at least what it would have, for as long as o lasts.
+func (b *Baseline) warnLowerQuota(t *text, o *spec.Override) {
+	limit, quota := b.limit.Current(), spec.QuotaOf(o)
 	quota.Burst = limit.NewBurst(quota)
 	if o.Plan != "" {
 		quota = limit.Plans[o.Plan]
 	}
-	var t text
+	old := b.key.quotaOverride
+	outlasts := old != nil && !old.Until.IsZero() && (o.Until.IsZero() || o.Until.After(old.Until))
 	switch after, err := limit.Under(quota); {
 	case err != nil: // SetOverride rejects it
 	case allowsLess(&after, b.key.applied):
 		t.addf("This lowers the key's quota, from %s to %s.", b.key.Quota, spec.DescribeQuota(&after))
-	case b.key.lastDenials().Count == 0: // a denial would have shown the plan
-		b.warnHigherPlans(&t, &after)
+	case outlasts && allowsLess(&after, quotaAfter(limit, old)):
+		t.addf("This is less than the %s that the key gets when its present override ends.",
+			spec.DescribeQuota(quotaAfter(limit, old)))
+	case b.quotaIsGuessed(), outlasts && old.Displaced == nil: // an override hides what the requests send
+		b.warnUnknownQuota(t, &after)
 	}
-	if b.key.Blocked && b.key.Block.Prefix != "" {
-		t.addf("This exempts the key from the block%s.", scopeText(b.key.block))
-	}
-	return strings.Join(t, " ")
 }
 
 // AfterOverride describes the effect of o, which was set for the key or prefix.
@@ -321,10 +340,10 @@ func (b *Baseline) warnQuotaChange(t *text, o *spec.Override, after *probe) {
 	switch {
 	case allowsLess(after.applied, before.applied):
 		t.addf("This lowers the key's quota, from %s to %s.", before.Quota, after.Quota)
+	case b.quotaIsGuessed():
+		b.warnUnknownQuota(t, after.applied)
 	case before.Quota == after.Quota && before.Blocked == after.Blocked && !movesEnd:
 		t.addf("The key had this quota already.")
-	case o.Plan == "":
-		b.warnHigherPlans(t, after.applied)
 	}
 	if end, err := b.WindowEnd(); err == nil && end.Equal(o.Until) {
 		return // the usage ends with the override, and leaves no debt
@@ -339,18 +358,17 @@ func (b *Baseline) warnQuotaChange(t *text, o *spec.Override, after *probe) {
 	}
 }
 
-// warnHigherPlans names the plans that allow more than a new quota, unless the key's plan is known.
-func (b *Baseline) warnHigherPlans(t *text, after *spec.Spec) {
-	k, limit := b.key, b.limit.Current()
-	planIsUnknown := k.Source == inspect.FromLimit && (!k.InUse || k.Unresponsive)
+// warnUnknownQuota warns that a new quota may be a cut, and names the plans that allow more.
+func (b *Baseline) warnUnknownQuota(t *text, after *spec.Spec) {
+	limit, plans := b.limit.Current(), ""
 	higher := slices.DeleteFunc(slices.Sorted(maps.Keys(limit.Plans)), func(name string) bool {
 		plan, err := limit.Under(limit.Plans[name])
 		return err != nil || !allowsLess(after, &plan)
 	})
-	if planIsUnknown && len(higher) > 0 {
-		t.addf("The key's plan is not known now. This lowers its quota if its requests name one of: %s.",
-			strings.Join(higher, ", "))
+	if len(higher) > 0 {
+		plans = ", or name one of: " + strings.Join(higher, ", ")
 	}
+	t.addf("The key's own quota is not known now. This lowers it if its requests send a higher quota%s.", plans)
 }
 
 // quotaAfter returns a limit under the quota that a key has when its timed override has ended.

@@ -32,6 +32,7 @@ type probe struct {
 	hasShares           bool          // state describes only this node's share
 	adopted             bool          // this server has the limit from its instances
 	planIsOld           bool          // the key is full, and its quota is that of its last denial
+	recordShowsQuota    bool          // the key has a record, with the quota that its last request chose
 	quotaOverride       *Override     // of the definition or of SetOverride; nil: none
 	block               *Override     // nil: none
 	ownWait             time.Duration
@@ -137,6 +138,7 @@ func (k *probe) peek(ctx context.Context, l *hybrid.Limiter) {
 		k.Plan = k.quotaOverride.Plan
 	case hasRecord:
 		l = k.choosePlan(l, quota)
+		k.recordShowsQuota = quota.Chosen() || quota == hybrid.QuotaID{} // otherwise it has that of a former override
 	default:
 		l = k.choosePlan(l, k.lastDenials().Quota)
 		k.planIsOld = k.Source != inspect.FromLimit

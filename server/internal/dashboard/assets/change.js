@@ -107,17 +107,18 @@ function doubled(text) {
 
 // report shows what a change did, with the node's warnings. It names the key that the node changed, which may be a
 // normalized address.
-function report(task, { key, override, before, after, remains, unsaved, warnings = [], suggestions }) {
+function report(task, { key, override, before, after, replaced, remains, unsaved, warnings = [], suggestions }) {
 	if (unsaved) warnings.push(`No node saves its state, so this ${kind(override)} ends when all replicas stop.`);
 	const changed = key ?? override?.key;
 	const what = changed === undefined || !task.limit ? task.what : `${keyText(changed)} in ${task.limit}`;
 	const quotas = after ? ` Before: ${before}. Now: ${after}.` : "";
+	const lost = replaced ? ` This replaced: ${describe(replaced)}.` : "";
 	const kept = remains ? ` It still has: ${describe(remains)}.` : "";
 	const similar = el("ul", "suggestions");
 	suggest(similar, suggestions);
 	toggle(task.status, "warned", warnings.length);
 	task.status.replaceChildren(
-		el("p", "", `${task.done} ${what}.${quotas}${kept}`),
+		el("p", "", `${task.done} ${what}.${quotas}${lost}${kept}`),
 		...warnings.map((text) => el("p", "warning", "Warning: " + visible(text))),
 		similar,
 	);
@@ -153,7 +154,7 @@ export class ChangeForm {
 			about: `All nodes deny every request of ${whom}.` + covers(e.key) + replaces(e.block, e.key),
 			fields: ["for", "note"],
 			span: "1h",
-			run: () => send("PUT", "/v1/overrides", { limit: e.limit, key: e.key, block: true, ...entered() }),
+			run: (confirmed) => this.setOverride(e, { block: true, ...entered() }, confirmed),
 		});
 	}
 
@@ -174,25 +175,25 @@ export class ChangeForm {
 			about: present(e, plans.length > 0) + unblocks(e) + covers(e.key) + replaces(e.override, e.key),
 			fields: names,
 			span: limit.calendar ? "window" : "24h",
-			run: (confirmed) => this.sendRaise(e, confirmed),
+			run: (confirmed) => this.setOverride(e, entered(), confirmed),
 		});
 	}
 
-	// sendRaise asks before it unblocks a key or lowers a quota. The latter is easy to do by mistake, because a rate that
-	// is left out falls back to the limit's own. The user confirms the same values with a button of its own, which a
-	// second Enter misses.
-	async sendRaise(e, confirmed) {
+	// setOverride asks before it replaces a longer entry, unblocks a key, or may lower a quota. The user confirms with a
+	// button of its own, which a second Enter misses. That confirms one question about one set of values, so the node
+	// checks again: another operator may have made a change meanwhile.
+	async setOverride(e, values, confirmed) {
 		const { task } = this;
-		const body = { limit: e.limit, key: e.key, ...entered() };
-		const values = JSON.stringify(body);
-		const headers = { "Jatah-Raise-Only": !(confirmed && values === task.questioned) };
+		const body = { limit: e.limit, key: e.key, ...values };
 		// The node forgets the plan of a key that refills while the form is open.
-		if (["plan", "request"].includes(e.source)) headers["Jatah-Raise-From"] = e.quota;
+		const headers = ["plan", "request"].includes(e.source) ? { "Jatah-Raise-From": e.quota } : {};
 		try {
-			return await send("PUT", "/v1/overrides", body, headers);
+			return await send("PUT", "/v1/overrides", body, { ...headers, "Jatah-Raise-Only": true });
 		} catch (err) {
 			if (err.status !== 412) throw err;
-			task.questioned = values;
+			const question = JSON.stringify([body, err.message]);
+			if (confirmed && question === task.question) return send("PUT", "/v1/overrides", body, headers);
+			task.question = question;
 			throw Object.assign(new ApiError(412, err.message + " Nothing was changed."), { isQuestion: true });
 		}
 	}
