@@ -52,14 +52,18 @@ type activeBan bans.Item
 
 func (b *activeBan) sentence() string {
 	key := client.Key(inspect.SplitKey(string(b.Key)))
-	return fmt.Sprintf("At %s, the rule %q bans the key %v for another %v. DELETE /v1/bans?%s lifts the ban.",
-		b.Node, b.Rule, key, max(time.Second, b.Left.Round(time.Second)), url.Values{"rule": {b.Rule}, "key": key}.Encode())
+	return fmt.Sprintf("The rule %q bans the key %v for another %v. DELETE /v1/bans?%s lifts the ban.",
+		b.Rule, key, max(time.Second, b.Left.Round(time.Second)), url.Values{"rule": {b.Rule}, "key": key}.Encode())
 }
 
 func (h *Handler) bansOf(ctx context.Context, key string) (active []activeBan) {
 	items, _, _ := h.node.Bans().ListAll(ctx, bans.Query{Key: []byte(key), N: maxExplainedBans})
 	for _, ban := range items {
-		if ban.Left > 0 && !ban.DryRun {
+		// Several nodes may have made the same ban. The longest comes first.
+		isRepeated := slices.ContainsFunc(active, func(b activeBan) bool {
+			return b.Rule == ban.Rule && slices.Equal(b.Key, ban.Key)
+		})
+		if ban.Left > 0 && !ban.DryRun && !isRepeated {
 			active = append(active, activeBan(ban))
 		}
 	}

@@ -113,7 +113,13 @@ func (in *Inspector) Explain(ctx context.Context, q inspect.ExplainQuery) (inspe
 	now := time.Now()
 	all := inspect.Explanations{More: s.more, Missing: s.missing, Lost: s.history.lostNames(),
 		DenialsSince: s.history.completeSince(s.query.Limit)}
+	savesNothing := sync.OnceValue(func() bool { return in.SavesNothing(ctx) })
 	for _, k := range probes {
+		for _, o := range append([]*Override{k.block, k.quotaOverride}, k.parentBlocks...) {
+			if o != nil && o.Until.IsZero() && !o.At.IsZero() { // an override in the definition has no At
+				o.unsaved = savesNothing()
+			}
+		}
 		k.adopted = in.parts.Adopted(k.Limit)
 		k.Text = k.sentences(now)
 		k.Outlook = k.Text[0]

@@ -25,6 +25,8 @@ type Override struct {
 	Unused string    // why it has no effect on this node; empty if it has
 
 	Displaced *Override // the permanent override that applies when this one ends; may be nil
+
+	unsaved bool // it has no expiry, but no node has a state directory; only Explain sets this
 }
 
 // Overrides lists the overrides of a limit that have not ended. "" stands for all limits. The list is sorted by limit,

@@ -67,7 +67,7 @@ func TestExplainNamesTheBlockOfAnyParent(t *testing.T) {
 		expect.Is(t, "SetOverride", n.SetOverride(t.Context(), "total", jatah.Override{Prefix: "t", Block: true}), nil)
 		e := explainOne(t, n, "ada")
 		expect.Has(t, "the tenant", e, expect.Values{"Verdict": inspect.VerdictDenied, "Blocked": false, "Shared": false})
-		wantMention(t, e.Text, `The parent limit total is blocked. The block for all keys that begin with "t" has no end.`)
+		wantMention(t, e.Text, `The parent limit total is blocked. The block for all keys that begin with "t" ends when`)
 		expect.Equal(t, "region is shared", explainOne(t, n, "region").Shared, true)
 	})
 }

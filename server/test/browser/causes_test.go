@@ -140,7 +140,8 @@ func TestABanIsOnlyOnTheCardOfItsLimit(t *testing.T) {
 	// The card has the ban's end, and lifts it.
 	x.until(`(end => Math.abs(new Date(end) - Date.now() - 48 * 3600e3) < 600e3)(
 		document.querySelector(".verdict").textContent.match(/until (.* UTC)/)[1])`)
-	x.says("#explain-note", "DELETE /v1/bans?key=192.0.2.1&rule=sign-in lifts the ban")
+	x.says("#explain-note", "“Lift ban” on the key's card ends it.")
+	x.until(`(t => t.startsWith("The rule ") && !t.includes("/v1/"))(document.querySelector("#explain-note").textContent)`)
 	x.until(shown(".lift") + " === 1")
 	x.reportPicture("ban")
 	x.click(".explanation:first-child .lift")

@@ -76,31 +76,50 @@ func TestThePageSaysThatItHasLostItsNode(t *testing.T) {
 	}
 }
 
-func TestKeysThatDifferInSpacesAreFoundAndToldApart(t *testing.T) {
+// showsAndFinds has each key denied, and checks that the page shows it as its text, and finds it by that text.
+func showsAndFinds(t *testing.T, texts map[string]string) hand {
 	s := serveCluster(t, nil, "n1")
 	s.define(jatah.Limit{Name: "api", Rate: jatah.PerDay(5)})
-	texts := map[string]string{
-		"a / b": `"a / b"`, "x y": "x y", "x  y": `"x  y"`, "x y ": `"x y "`, "x\u00a0y": `"x\u{a0}y"`,
-		jatah.Key("c", "d / e"): `c / "d / e"`,
-	}
 	for key := range texts {
 		s.admits(key, 5)
 	}
 	h := hand{open(t, s, 1280, "light"), true}
-	lookUp := func(typed, text string) {
-		h.fill("#key-query", typed+kb.Enter)
-		// A closed dialog keeps its cards, which may be those of the same key.
-		h.until(`document.querySelector("#explain[open] .explanation h3")?.innerText.startsWith(` +
-			quoted(text+" in api") + `)`)
-		h.says(".explanation .chip", "denied now")
-		h.press(kb.Escape)
-		h.until(`location.search === ""`)
-	}
 	for _, text := range texts {
 		h.until(`[...document.querySelectorAll("#denials .name")].some(e => e.innerText === ` + quoted(text) + `)`)
-		lookUp(text, text)
+		h.findsDenied(text, text)
 	}
-	lookUp("a / b", `"a / b"`)
+	return h
+}
+
+func (h hand) findsDenied(typed, text string) {
+	h.Helper()
+	h.fill("#key-query", typed+kb.Enter)
+	// A closed dialog keeps its cards, which may be those of the same key.
+	h.until(`document.querySelector("#explain[open] .explanation h3")?.innerText.startsWith(` +
+		quoted(text+" in api") + `)`)
+	h.says(".explanation .chip", "denied now")
+	h.press(kb.Escape)
+	h.until(`location.search === ""`)
+}
+
+func TestAKeyWithAControlCharacterIsFoundByItsText(t *testing.T) {
+	h := showsAndFinds(t, map[string]string{
+		"r\u202el": `r\u{202e}l`, `r\u{202e}l`: `"r\\u{202e}l"`, `corp\uface`: `corp\uface`,
+	})
+	h.findsDenied(`r\u202el`, `r\u{202e}l`) // as the commands print it
+	for _, text := range []string{`r\u{202e}l`, `corp\uface`} {
+		h.fill("#key-text", text+kb.Enter)
+		h.until(`document.querySelector("#found .name")?.innerText === ` + quoted(text))
+	}
+	h.clean()
+}
+
+func TestKeysThatDifferInSpacesAreFoundAndToldApart(t *testing.T) {
+	h := showsAndFinds(t, map[string]string{
+		"a / b": `"a / b"`, "x y": "x y", "x  y": `"x  y"`, "x y ": `"x y "`, "x\u00a0y": `"x\u{a0}y"`,
+		jatah.Key("c", "d / e"): `c / "d / e"`,
+	})
+	h.findsDenied("a / b", `"a / b"`)
 	h.clean()
 }
 
@@ -264,6 +283,7 @@ func TestABlockWithoutExpiryLastsOnlyIfANodeSavesItsState(t *testing.T) {
 	block("ada", "empty to last until all replicas stop")
 	h.says("#explain-status .warning", "this block ends when all replicas stop")
 	h.says("#overrides .ends", "when all replicas stop")
+	h.says(".explanation li", "The block ends when all replicas stop")
 	if !instance.SavesNothing(t.Context()) {
 		t.Error("an instance does not know that its servers save nothing")
 	}
@@ -273,6 +293,7 @@ func TestABlockWithoutExpiryLastsOnlyIfANodeSavesItsState(t *testing.T) {
 	testnode.WaitReady(t, testnode.OpenServer(t, saver, testnode.ServerConfig{}))
 	h.says("#overrides .ends", "never")
 	block("bob", "empty for no expiry")
+	h.says(".explanation li", "The block has no expiry")
 	h.until(`!document.body.innerText.includes("replicas stop")`)
 	if instance.SavesNothing(t.Context()) {
 		t.Error("an instance does not know that a server saves its state")

@@ -1,5 +1,5 @@
 // The form that blocks, raises or resets a key, or removes an override or a ban. No update of the page touches it.
-import { el, put, toggle, focusIsLost, keyText, quota, moment, visible } from "/dashboard/format.js";
+import { el, put, toggle, focusIsLost, keyText, quota, moment, visible, sentence } from "/dashboard/format.js";
 import { getLimit, send, query, reason, ApiError } from "/dashboard/stream.js";
 import { isOwn, suggest } from "/dashboard/explain.js";
 import { subject, kind, effect, savesNothing } from "/dashboard/overrides.js";
@@ -119,7 +119,7 @@ function report(task, { key, override, before, after, replaced, remains, unsaved
 	toggle(task.status, "warned", warnings.length);
 	task.status.replaceChildren(
 		el("p", "", `${task.done} ${what}.${quotas}${lost}${kept}`),
-		...warnings.map((text) => el("p", "warning", "Warning: " + visible(text))),
+		...warnings.map((text) => el("p", "warning", "Warning: " + sentence(text))),
 		similar,
 	);
 }

@@ -1,5 +1,5 @@
 // The dialog that explains a key. The node writes the sentences, so the command line shows the same ones.
-import { el, put, toggle, focusIsLost, moment, visible, options, rows } from "/dashboard/format.js";
+import { el, put, toggle, focusIsLost, moment, visible, sentence, options, rows } from "/dashboard/format.js";
 import { keyText, readKey, partsOf, inlineLimits, isInline } from "/dashboard/format.js";
 import { get, query, reason } from "/dashboard/stream.js";
 import { addressOf } from "/dashboard/address.js";
@@ -174,7 +174,7 @@ export class Explanation {
 			if (!this.limit) this.found = answer.explanations.map((e) => e.limit).sort();
 			this.offer(this.names);
 			this.draw(answer.explanations);
-			tell(visible(answer.text.join(" ")), summary(answer));
+			tell(sentence(answer.text.join(" ")), summary(answer));
 			suggest($("suggestions"), answer.suggestions);
 		} catch (err) {
 			if (!pending.signal.aborted) this.withdraw("The key cannot be explained. " + reason(err));

@@ -86,20 +86,32 @@ const escaped = (c) => `\\u{${c.codePointAt(0).toString(16)}}`;
 // partsOf returns the parts of a key of the API, which is a string or an array.
 export const partsOf = (key) => [key].flat();
 
-// partText quotes a part whose ends or spaces would be unclear, or that would look like several parts.
+// partText quotes a part whose ends or spaces would be unclear, or that would look like several parts or an escape.
 function partText(part) {
-	if (!/^$|^[ "]| $| {2}| \/( |$)|[^\S ]/.test(part)) return visible(part);
+	if (!/^$|^[ "]| $| {2}| \/( |$)|[^\S ]/.test(part) && unescaped(part) === part) return visible(part);
 	return `"${visible(part.replace(/["\\]/g, "\\$&")).replace(/[^\S ]/g, escaped)}"`;
 }
 
 export const keyText = (key) => partsOf(key).map(partText).join(" / ");
 
+// unescaped restores the characters that this page writes out. It also reads the form \u202e, which the commands print.
+export function unescaped(text) {
+	return text.replace(/\\u(?:\{([\da-f]{1,5})\}|([\da-f]{4}))/g, (written, ours, theirs) => {
+		const c = String.fromCodePoint(parseInt(ours ?? theirs, 16));
+		return /[\p{Cc}\p{Cf}]|[^\S ]/u.test(c) ? c : written;
+	});
+}
+
 // readKey is the reverse of keyText.
 export function readKey(text) {
-	const unescape = (_, code, c) => c ?? String.fromCodePoint(parseInt(code, 16));
+	const unquoted = (part) => part.replace(/\\u[\da-f]{4}|\\u\{[\da-f]+\}|\\(.)/gs, (code, c) => c ?? unescaped(code));
 	const parts = (text + " / ").matchAll(/(?:"((?:[^"\\]|\\.)*)"|(.*?)) \/ /gsy);
-	return [...parts].map(([, quoted, plain]) => plain ?? quoted.replace(/\\(?:u\{([\da-f]{1,5})\}|(.))/gs, unescape));
+	return [...parts].map(([, quoted, plain]) => (quoted === undefined ? unescaped(plain) : unquoted(quoted)));
 }
+
+// sentence prepares a text of the node for this page, which has a button where the command line needs a call.
+export const sentence = (text) =>
+	visible(text).replaceAll(/DELETE \/v1\/bans\?\S+ lifts the ban\./g, "“Lift ban” on the key's card ends it.");
 
 // quota describes a plan, or the quota of an override.
 export function quota({ rate, rates, burst, max, guaranteed }) {

@@ -1,5 +1,5 @@
 // The search for keys within the limit on show.
-import { el, put, inlineLimits } from "/dashboard/format.js";
+import { el, put, unescaped, inlineLimits } from "/dashboard/format.js";
 import { get, query, reason } from "/dashboard/stream.js";
 import { gauges, keyLink } from "/dashboard/explain.js";
 
@@ -30,7 +30,7 @@ export class KeySearch {
 		$("contains-form").addEventListener("submit", (e) => {
 			e.preventDefault();
 			if (!$("inline-limit").disabled) this.limit = $("inline-limit").value.trim();
-			this.contains = $("key-text").value.trim();
+			this.contains = unescaped($("key-text").value.trim());
 			this.above = $("above").value;
 			this.find("");
 		});
