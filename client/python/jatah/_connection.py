@@ -32,19 +32,24 @@ class TimedResponse(http.client.HTTPResponse):
     def __init__(self, sock: socket.socket, method: str, clock: Clock, end: float, wait: Wait | None) -> None:
         super().__init__(sock, method=method)
         self._sock, self._clock, self._end, self._wait = sock, clock, end, wait
+        self._has_hung_up = False
 
     def begin(self) -> None:
-        if wait := self._wait:
-            self._clock.wait(lambda seconds: wait.given_up() or self._has_begun(seconds), self._end)
-            if wait.given_up():
-                hang_up(self._sock)
-                self._end = min(self._end, self._clock.now() + (self._sock.gettimeout() or 0))
-        self.wait(self._end)
+        if not self._clock.wait(self._has_begun_or_hangs_up, self._end):
+            raise TimeoutError("timed out")
+        if self._has_hung_up:
+            self.wait(min(self._end, self._clock.now() + (self._sock.gettimeout() or 0)))
         super().begin()
 
     def wait(self, end: float) -> None:
         if not self._clock.wait(self._has_begun, end):
             raise TimeoutError("timed out")
+
+    def _has_begun_or_hangs_up(self, seconds: float) -> bool:
+        if self._wait and self._wait.given_up():
+            hang_up(self._sock)
+            self._has_hung_up = True
+        return self._has_hung_up or self._has_begun(seconds)
 
     def _has_begun(self, seconds: float) -> bool:
         if not readable(self._sock, seconds):
