@@ -126,10 +126,10 @@ class AsyncClient:
         create = partial(Holder, state.holders, state.calls, wire.acquire(limit, key, plan, max), wait, timeout)
         return hold(create, state.start)
 
-    async def pause(self, limit: str, key: Key, seconds: float) -> None:
+    async def pause(self, limit: str, key: Key, seconds: float, *, plan: str = "", quota: Quota | None = None) -> None:
         """Deny a key in all processes for at least that long, up to 24 hours, as after a 429. It empties the bucket."""
-        state = self._state()
-        await asyncio.shield(state.start(state.calls.post("pause", wire.pause(limit, key, seconds), repeatable=True)))
+        state, body = self._state(), wire.pause(limit, key, seconds, plan, quota)
+        await asyncio.shield(state.start(state.calls.post("pause", body, repeatable=True)))
 
     async def refund(
         self, limit: str, key: Key, cost: int = 1, *, plan: str = "", quota: Quota | None = None,

@@ -110,10 +110,10 @@ class Client:
         create = partial(Holder, state.holders, state.calls, wire.acquire(limit, key, plan, max), wait, timeout)
         return hold(create, state.transport.run, self._cluster.timeout)
 
-    def pause(self, limit: str, key: Key, seconds: float) -> None:
+    def pause(self, limit: str, key: Key, seconds: float, *, plan: str = "", quota: Quota | None = None) -> None:
         """Deny a key in all processes for at least that long, up to 24 hours, as after a 429. It empties the bucket."""
-        state = self._state.get()
-        state.transport.run(state.calls.post("pause", wire.pause(limit, key, seconds), repeatable=True))
+        state, body = self._state.get(), wire.pause(limit, key, seconds, plan, quota)
+        state.transport.run(state.calls.post("pause", body, repeatable=True))
 
     def refund(
         self, limit: str, key: Key, cost: int = 1, *, plan: str = "", quota: Quota | None = None,
