@@ -180,12 +180,6 @@ func fetch[T any](ctx context.Context, node *api, path string) (T, error) {
 // show gets path and prints the response, either as JSON or with format.
 func show[T any](cmd *cobra.Command, node *api, path string, asJSON bool, format func(io.Writer, T)) error {
 	v, r, err := ask[T](cmd.Context(), node, http.MethodGet, path, nil, http.StatusOK)
-	return showAnswer(cmd, v, r, err, asJSON, format)
-}
-
-// showAnswer is [show] for the results of [ask].
-func showAnswer[T any](cmd *cobra.Command, v T, r client.Response, err error, asJSON bool, format func(io.Writer, T),
-) error {
 	switch {
 	case asJSON && r.Status == http.StatusOK: // even if this version cannot parse it
 		printAnswer(cmd.OutOrStdout(), r.Body)

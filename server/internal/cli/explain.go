@@ -1,10 +1,10 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"math"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -38,22 +38,13 @@ func explainCommand() *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, key []string) error {
-			explain := func(query url.Values) (bodies.Explanations, client.Response, error) {
-				return ask[bodies.Explanations](cmd.Context(), &node, http.MethodGet, "/v1/explain?"+query.Encode(), nil,
-					http.StatusOK)
-			}
 			query := url.Values{"key": key}
 			if limit != "" {
 				query.Set("limit", limit)
+			} else if len(key) > 1 && node.isLimitBefore(cmd.Context(), typed[0], key) && cmd.PreRunE(cmd, typed[1:]) == nil {
+				query = url.Values{"limit": typed[:1], "key": typed[1:]} // --hash has counted the parts of the rest
 			}
-			all, r, err := explain(query)
-			mayNameLimit := err == nil && len(all.Explanations) == 0 && limit == "" && len(key) > 1
-			if rest := typed[1:]; mayNameLimit && cmd.PreRunE(cmd, rest) == nil { // --hash counts the parts of the rest
-				if under, again, err := explain(url.Values{"key": rest, "limit": typed[:1]}); err == nil {
-					all, r = under, again
-				}
-			}
-			return showAnswer(cmd, all, r, err, asJSON, printExplanations)
+			return show(cmd, &node, "/v1/explain?"+query.Encode(), asJSON, printExplanations)
 		},
 	}
 	node.register(cmd)
@@ -61,6 +52,18 @@ func explainCommand() *cobra.Command {
 	cmd.Flags().StringVar(&limit, "limit", "", "look only at the limit of this `name`")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the node's answer as JSON")
 	return cmd
+}
+
+// isLimitBefore reports whether the first word of key names a limit, and is not the first part of a known key. With
+// --hash, either word may be a credential, so it sends neither.
+func (a *api) isLimitBefore(ctx context.Context, first string, key []string) bool {
+	list, _ := fetch[bodies.Limits](ctx, a, "/v1/limits") // the explanation reports any error
+	isLimit := slices.ContainsFunc(list.Limits, func(l client.Limit) bool { return l.Name == first })
+	if isHashed := key[0] != first; !isLimit || isHashed {
+		return isLimit
+	}
+	whole, err := fetch[bodies.Explanations](ctx, a, "/v1/explain?"+url.Values{"key": key}.Encode())
+	return err == nil && len(whole.Explanations) == 0
 }
 
 func printExplanations(w io.Writer, all bodies.Explanations) {

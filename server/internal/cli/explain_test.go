@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -25,6 +26,16 @@ func TestExplainTakesALimitBeforeAKeyThatIsUnknownOtherwise(t *testing.T) {
 			"api ada --limit api": "No node has usage",
 		} {
 			wantPrinted(t, true, strings.Fields("explain "+args), want)
+		}
+		node := httpClient.Transport.(handlerTransport).Handler
+		httpClient = &http.Client{Transport: handlerTransport{http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if strings.Contains(r.URL.String(), "secret") {
+				t.Errorf("--hash has sent the credential: %s", r.URL)
+			}
+			node.ServeHTTP(w, r)
+		})}}
+		for _, args := range []string{"api secret --hash", "secret /a --hash", "api secret --hash=2"} {
+			wantPrinted(t, true, strings.Fields("explain "+args))
 		}
 	})
 }
