@@ -1,12 +1,19 @@
-// Usage: caller.cjs jatah|Redis ADDRESS
+// Usage: caller.cjs jatah|Redis ADDRESS [store]
 //
+// With "store", it calls a store of express-rate-limit, and ADDRESS may list several servers.
 // Each line of input is a turn: "CALLERS MILLISECONDS". The answer is "CPU_MICROSECONDS CALLS".
 const { createInterface } = require("node:readline");
-const { jatahClient, redisTake } = require("./limiters.cjs");
+const { jatahClient, redisTake, storeHit } = require("./limiters.cjs");
 
-const [peer, address] = process.argv.slice(2);
-const client = peer === "jatah" && jatahClient(address);
-const take = client ? (key) => client.take("api", key) : redisTake(address);
+const [peer, address, store] = process.argv.slice(2);
+const take = newTake();
+
+function newTake() {
+  if (store) return storeHit(peer, address);
+  if (peer === "Redis") return redisTake(address);
+  const client = jatahClient(address);
+  return (key) => client.take("api", key);
+}
 
 async function turn(callers, milliseconds) {
   const before = process.cpuUsage();

@@ -1,5 +1,6 @@
-"""Usage: caller.py sync|async jatah|Redis ADDRESS
+"""Usage: caller.py sync|async jatah|Redis ADDRESS [STRATEGY]
 
+With a strategy of the library limits, it calls that library, and ADDRESS may list several servers.
 Each line of input is a turn: "CALLERS MILLISECONDS". The answer is "CPU_MICROSECONDS CALLS".
 """
 import asyncio
@@ -10,10 +11,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import jatah
 
-from limiters import TIMEOUT, redis_take
+from limiters import TIMEOUT, limits_hit, redis_take
 
-style, peer, address = sys.argv[1:]
-if peer == "Redis":
+style, peer, address, *strategy = sys.argv[1:]
+if strategy:
+    take = limits_hit(peer, address, style == "async", *strategy)
+elif peer == "Redis":
     take = redis_take(address, style == "async")
 else:
     client = (jatah.AsyncClient if style == "async" else jatah.Client)(address, timeout=TIMEOUT)
@@ -47,7 +50,7 @@ async def in_tasks(callers, end):
 
 
 loop = asyncio.new_event_loop()
-threads = ThreadPoolExecutor(32)
+threads = ThreadPoolExecutor(64)
 for line in sys.stdin:
     callers, milliseconds = map(int, line.split())
     used, end = time.process_time(), time.monotonic() + milliseconds / 1000
