@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/core/registry"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
+	"github.com/jatah-io/jatah/internal/testkit/limittest"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -57,6 +59,102 @@ func TestAContractAppliesAgainAfterARaise(t *testing.T) {
 			expect.Equal(t, "overrides", len(n.Overrides("")), 1)
 		})
 	}
+}
+
+// A key has used all of its 1000 a day, and gets 1000 a minute for 12 s, which refills 200 tokens. If its owner misses
+// the end, the key keeps the 50 that it had at its last take.
+func TestARaiseEndsOnTime(t *testing.T) {
+	t.Parallel()
+	contract := daily(jatah.Override{Key: "ada"}, 1000, 0)
+	for name, c := range map[string]struct {
+		limit     jatah.Limit
+		atRunTime []jatah.Override
+	}{
+		"no contract":  {limit: jatah.Limit{Rate: contract.Rate}},
+		"a contract":   {jatah.Limit{Rate: jatah.PerDay(10)}, []jatah.Override{contract}},
+		"for a prefix": {jatah.Limit{Rate: jatah.PerDay(10)}, []jatah.Override{{Prefix: "a", Rate: contract.Rate}}},
+		"in the limit": {limit: jatah.Limit{Rate: jatah.PerDay(10), Overrides: []jatah.Override{contract}}},
+	} {
+		c.limit.Name = "api"
+		raise := func(t *testing.T, n *jatah.Node) {
+			if c.atRunTime != nil {
+				setAPIOverrides(t, n, c.atRunTime...)
+			}
+			limittest.WantOK(t, "the whole quota", takeAPI(t, n, "ada", 1000))
+			end := time.Now().Add(12 * time.Second)
+			setAPIOverrides(t, n, jatah.Override{Key: "ada", Rate: jatah.PerMinute(1000), Until: end})
+			time.Sleep(3 * time.Second)
+			limittest.WantOK(t, "a take under the raise", takeAPI(t, n, "ada", 1))
+		}
+		for _, run := range []struct {
+			stopped  time.Duration
+			embedded bool // the limit is defined after the state is restored
+			want     int64
+		}{{0, false, 199}, {10 * time.Second, false, 49}, {10 * time.Second, true, 49}, {2 * time.Minute, false, 50}} {
+			simulateCase(t, fmt.Sprintf("%s, %+v", name, run), func(t *testing.T) {
+				cfg := testnode.Config{Node: "n1", Limits: []jatah.Limit{c.limit}, StateDir: t.TempDir()}
+				n := startN1(t, cfg)
+				raise(t, n)
+				if run.stopped > 0 {
+					n.Close()
+					time.Sleep(run.stopped)
+					if run.embedded {
+						cfg.Limits = nil
+					}
+					if n = testnode.Open(t, cfg); run.embedded {
+						testnode.Limit(t, n, c.limit)
+					}
+				}
+				time.Sleep(32 * time.Second)
+				expect.InRange(t, "tokens", leftOfAPI(t, n, "ada"), run.want, run.want+2)
+			})
+		}
+		simulateCase(t, name+", the owner is cut off", func(t *testing.T) {
+			scale.SkipIfSmall(t)
+			cluster := testnode.StartCluster(t, 3, testnode.Config{Limits: []jatah.Limit{c.limit}})
+			owner := cluster.HostOf(limittest.OwnerOf(cluster.Node(1), "api", "ada"))
+			n := cluster.Node(owner%3 + 1)
+			raise(t, cluster.Node(owner))
+			time.Sleep(8900 * time.Millisecond)
+			cluster.Isolate(owner)
+			time.Sleep(20 * time.Second)
+			expect.InRange(t, "tokens", leftOfAPI(t, n, "ada"), 49, 201)
+		})
+	}
+}
+
+func leftOfAPI(t *testing.T, n *jatah.Node, key string) int64 {
+	return limittest.Peek(t, limittest.Resolve(n, "api"), key).Remaining
+}
+
+func TestACutOfAContractEndsDuringAStop(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		cfg, ada := withAPI(t.TempDir()), jatah.Override{Key: "ada"}
+		n := startN1(t, cfg)
+		setAPIOverrides(t, n, jatah.Override{Key: "ada", Rate: jatah.PerMinute(60)})
+		setAPIOverrides(t, n, daily(ada, 60, time.Second))
+		limittest.WantOK(t, "the whole quota", takeAPI(t, n, "ada", 60))
+		n.Close()
+		time.Sleep(30 * time.Second)
+		expect.InRange(t, "tokens", leftOfAPI(t, startN1(t, cfg), "ada"), 29, 30)
+	})
+}
+
+// No owner sees this change of an override either, but it is no return to an earlier one.
+func TestALargerContractInADeploymentRefillsNothingBeforeIt(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		dir := t.TempDir()
+		deploy := func(perHour int64) *jatah.Node {
+			contract := jatah.Override{Key: "ada", Rate: jatah.PerHour(perHour), Burst: 600}
+			limit := jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Overrides: []jatah.Override{contract}}
+			return startN1(t, testnode.Config{Limits: []jatah.Limit{limit}, StateDir: dir})
+		}
+		n := deploy(60)
+		limittest.WantOK(t, "the whole quota", takeAPI(t, n, "ada", 600))
+		time.Sleep(time.Minute)
+		n.Close()
+		expect.Equal(t, "tokens", leftOfAPI(t, deploy(6000), "ada"), 1)
+	})
 }
 
 // Each contract may get a raise at some time, and all of them together must not fill the memory.
