@@ -12,7 +12,7 @@ from ._async_batcher import Batcher
 from ._async_permit import hold
 from ._cluster import Cluster, Steps
 from ._event_loop import Scheduler
-from ._kinds import CHARGE, PEEK, REFUND, TAKE, Kind
+from ._kinds import BARE_TAKE, CHARGE, PEEK, REFUND, TAKE, Kind
 from ._permits import Holder, Holders, Permit
 from ._types import Decision, Key, Quota, Result, State, Take
 
@@ -27,6 +27,7 @@ class LoopState:
         self.transport = Transport(cluster, self.scheduler)
         self.calls = _calls.Calls(cluster, self.scheduler.clock)
         self.batcher = Batcher(cluster, self.scheduler, TAKE, self.transport.run)
+        self.bare_batcher = Batcher(cluster, self.scheduler, BARE_TAKE, self.transport.run)
         kinds: list[Kind[Any]] = [REFUND, CHARGE, PEEK]
         self._batchers = {kind: Batcher(cluster, self.scheduler, kind, self.transport.run) for kind in kinds}
         self.probes: set[asyncio.Task[None]] = set()

@@ -17,9 +17,12 @@ class Kind[R]:
     timeouts: int = 1  # how many of the client's timeouts a call may take
     persistent: bool = False  # usage would be lost without the call, so it outlasts a failover and its caller
     repeatable: bool = False  # sending the call twice does no harm
+    headers: bool = True  # the node adds the rate limit headers and the local rule to each result
 
 
 TAKE = Kind("take", wire.decision, in_flight=4)
+# For the storages of `limits`, which read a few fields of the JSON, and write their own headers.
+BARE_TAKE: Kind[wire.JSON] = Kind("take", lambda result, _: result, TAKE.in_flight, headers=False)
 REFUND = Kind("refund", wire.decision, timeouts=10, persistent=True)
 CHARGE = Kind("charge", wire.decision, timeouts=10, persistent=True)
 PEEK = Kind("peek", wire.state, repeatable=True)

@@ -10,7 +10,7 @@ from . import _calls, _waiting
 from . import _wire as wire
 from ._clock import Clock
 from ._cluster import Cluster
-from ._kinds import CHARGE, PEEK, REFUND, TAKE, Kind
+from ._kinds import BARE_TAKE, CHARGE, PEEK, REFUND, TAKE, Kind
 from ._permits import Holder, Holders, Permit
 from ._process import PerProcess
 from ._sync_batcher import Batcher
@@ -28,6 +28,7 @@ class ProcessState:
         self.transport = Transport(cluster, clock)
         self.calls = _calls.Calls(cluster, clock)
         self.batcher = Batcher(cluster, clock, TAKE, self.transport.run)
+        self.bare_batcher = Batcher(cluster, clock, BARE_TAKE, self.transport.run)
         kinds: list[Kind[Any]] = [REFUND, CHARGE, PEEK]
         self._batchers = {kind: Batcher(cluster, clock, kind, self.transport.run) for kind in kinds}
         self.probes = Probes(cluster)
