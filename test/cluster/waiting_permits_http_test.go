@@ -49,7 +49,8 @@ type permitResponse struct {
 // post sends a call for the key "k" of the limit "jobs", with more fields.
 func (p *jobPort) post(call, format string, args ...any) (got permitResponse) {
 	body := `{"limit":"jobs","key":"k"` + fmt.Sprintf(format, args...) + "}"
-	resp, err := (&http.Client{Transport: p}).Post("http://localhost/v1/"+call, "application/json", strings.NewReader(body))
+	caller := http.Client{Transport: p}
+	resp, err := caller.Post("http://localhost/v1/"+call, "application/json", strings.NewReader(body))
 	if err != nil {
 		p.tb.Error(err)
 		return got
