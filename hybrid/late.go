@@ -22,6 +22,11 @@ func (s *Forwarded) correctLate(reply *owner.Reply, now clock.Instant) {
 			s.undoLateTake(reply, now)
 		}
 	case isHeldOrReleased:
+		// The owner may have got this request after newer ones, and so lists calls that have gone, or lacks others.
+		//jatah:mutant late-request-leaves-no-place
+		if s.WaitsForPermit() && !s.Def.Limiter.Waiters().Wake(s.Key) {
+			Unqueue(s.Def.Limiter, s.Key)
+		}
 		if reply.Status == owner.OK && s.callerLeft() {
 			next.Op = owner.Release
 			e.undo(next, now)
