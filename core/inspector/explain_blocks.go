@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/core/parts"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/lib/cidr"
 	"github.com/jatah-io/jatah/internal/lib/parallel"
 	"github.com/jatah-io/jatah/internal/lib/wire"
@@ -35,7 +36,19 @@ func (in *Inspector) UnmatchedBlocks(ctx context.Context, limit string, all []sp
 // UnmatchedRows is [Inspector.UnmatchedBlocks] for the rows of an import. They are many, so it asks only the owner of
 // a key whether the key is in use.
 func (in *Inspector) UnmatchedRows(ctx context.Context, limit string, all []spec.Override) iter.Seq2[int, error] {
-	return in.unmatched(ctx, limit, all, func(o spec.Override) bool { return in.probe(ctx, limit, o.Key).InUse })
+	return in.unmatched(ctx, limit, all, func(o spec.Override) bool { return in.hasRecord(ctx, limit, o.Key) })
+}
+
+// hasRecord reports whether a key is in use. It costs a fraction of a probe.
+func (in *Inspector) hasRecord(ctx context.Context, limit, key string) bool {
+	l, ok := in.lookup(limit)
+	if !ok {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	state, _, err := hybrid.Peek(ctx, l, key, 0)
+	return err == nil && state.ResetAfter > 0
 }
 
 func (in *Inspector) unmatched(
@@ -54,7 +67,7 @@ func (in *Inspector) unmatched(
 		reasons := make([]string, len(all))
 		parallel.All(lookupWorkers, len(all), func(i int) {
 			switch o := all[i]; {
-			case rules.HasWidths && missesAddress(o) && !in.probe(ctx, limit, o.Key).InUse:
+			case rules.HasWidths && missesAddress(o) && !in.hasRecord(ctx, limit, o.Key):
 				reasons[i] = fmt.Sprintf("a block of %s cannot match, because the rules of %q %s",
 					o.Key, limit, whyUnmatched(rules.Widths, o.Key))
 			case rules.Hashed && in.mayBeCredential(limit, o) && hashedForm(o, rules, inUse) != "": // so do not repeat the key
@@ -122,7 +135,7 @@ func (in *Inspector) WidenBlocks(ctx context.Context, limit string, all []spec.O
 	all = slices.Clone(all)
 	parallel.All(lookupWorkers, len(all), func(i int) {
 		o := &all[i]
-		if blocksOneIPv6Address(*o) && whyUnmatched(widths, o.Key) != "" && !in.probe(ctx, limit, o.Key).InUse {
+		if blocksOneIPv6Address(*o) && whyUnmatched(widths, o.Key) != "" && !in.hasRecord(ctx, limit, o.Key) {
 			client := widths.Counted(cidr.Parse(o.Key).Addr())
 			if o.Key = client.String(); client.IsSingleIP() {
 				o.Key = client.Addr().String()
