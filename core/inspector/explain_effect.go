@@ -68,7 +68,7 @@ func (in *Inspector) Baseline(ctx context.Context, limit string, target spec.Ove
 }
 
 // quotaIsGuessed reports whether neither a record nor an override shows the key's quota. Its next request may then
-// bring any quota. A denial or an earlier explanation only tells which is likely, because a plan can change.
+// bring any quota. Its last denial only tells which is likely, because a plan can change.
 func (b *Baseline) quotaIsGuessed() bool {
 	return b.key != nil && b.key.applied != nil && !b.key.recordShowsQuota && b.key.quotaOverride == nil
 }
@@ -86,20 +86,6 @@ func (b *Baseline) recallQuota(ctx context.Context) {
 	}
 	k.applied = k.choosePlan(b.limit, k.lastDenials().Quota).For(k.Key).Current()
 	k.Quota = spec.DescribeQuota(k.applied)
-}
-
-// Assume gives the key the Quota of an earlier explanation, because its record may have gone while the operator was
-// reading that. It does nothing if the key's quota is certain, or if shown does not fit the limit.
-func (b *Baseline) Assume(shown string) {
-	if !b.quotaIsGuessed() {
-		return
-	}
-	var s spec.Spec
-	s.SetOptions(strings.NewReplacer(" and ", "+", ", ", ",", " ", "=").Replace(shown), func(_, _ string) {})
-	quota := spec.Quota{Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Max: s.Max, Guaranteed: s.Guaranteed}
-	if applied, err := b.limit.Current().Under(quota); err == nil && spec.DescribeQuota(&applied) == shown {
-		b.key.applied, b.key.Quota, b.key.Source = &applied, shown, inspect.FromRequest
-	}
 }
 
 // Seen reports whether the key is in use, among the top keys, or in the denial history.

@@ -57,6 +57,11 @@ func TestARaiseAsksBeforeItCutsThePlanOfAFullKey(t *testing.T) {
 		h.activate(".explanation .raise")
 		h.says("#change-about", "The key gets 100/h and 3000/d")
 		refill()
+		if c.takes == 1 {
+			h.asksFirst(s, "200/h", "if its requests send a higher quota, or name one of: pro")
+			h.says("#explain-status", "Changed the quota")
+			continue
+		}
 		h.asksFirst(s, "200/h", "This lowers the key's quota, from 100/h and 3000/d")
 		h.says("#explain-status", "Before: 100/h and 3000/d")
 	}

@@ -185,14 +185,12 @@ export class ChangeForm {
 	async setOverride(e, values, confirmed) {
 		const { task } = this;
 		const body = { limit: e.limit, key: e.key, ...values };
-		// The node forgets the plan of a key that refills while the form is open.
-		const headers = ["plan", "request"].includes(e.source) ? { "Jatah-Raise-From": e.quota } : {};
 		try {
-			return await send("PUT", "/v1/overrides", body, { ...headers, "Jatah-Raise-Only": true });
+			return await send("PUT", "/v1/overrides", body, { "Jatah-Raise-Only": true });
 		} catch (err) {
 			if (err.status !== 412) throw err;
 			const question = JSON.stringify([body, err.message]);
-			if (confirmed && question === task.question) return send("PUT", "/v1/overrides", body, headers);
+			if (confirmed && question === task.question) return send("PUT", "/v1/overrides", body);
 			task.question = question;
 			throw Object.assign(new ApiError(412, err.message + " Nothing was changed."), { isQuestion: true });
 		}
