@@ -1,13 +1,15 @@
 """The windows of the library `limits` as inline limits, and their decisions as that library's counts, without I/O.
 
-A decision of None stands for a take that a flood has kept from being decided. It reads as a window that is used up.
+A decision is the JSON of the HTTP API. None stands for a take that a flood has kept from being decided. It reads
+as a window that is used up.
 """
 
 from functools import lru_cache
 
 from limits.limits import GRANULARITIES
 
-from ._types import Decision, InvalidError, UnavailableError
+from ._types import InvalidError, UnavailableError
+from ._wire import JSON, integer
 
 CUT_OFF = "the server is cut off from its cluster, and has used up its share of the limit"
 
@@ -27,50 +29,51 @@ class Window:
 
     def cost(self, cost: int) -> int:
         """A visitor may choose the cost, such as the size of an upload. A huge one must be denied, and not rejected."""
-        return min(cost, self.ceiling + 1)
+        return integer(min(cost, self.ceiling + 1), "cost")
 
     def refunds(self) -> list[tuple[str, int]]:
         """Return the limits and costs that clear a key. `limits` does not say which strategy it has used."""
         return [(limit, cost) for limit, cost in ((self.counter, self.ceiling), (self.log, self.log_size)) if cost]
 
-    def count(self, d: Decision | None) -> int:
+    def count(self, d: JSON | None) -> int:
         """Return the hits in a fixed window."""
-        if d is None or not d.allowed:
+        if d is None or not d["allowed"]:
             return self.amount + 1
-        if d.source == "allow":  # a full server has let the hit pass uncounted, as `overflow: allow` tells it to
-            return d.cost
-        if d.source == "fallback" and d.remaining:
-            return self._count_in_share(d)
-        return self.ceiling - d.remaining
+        source, cost, remaining = d["source"], int(d["cost"]), int(d["remaining"])
+        if source == "allow":  # a full server has let the hit pass uncounted, as `overflow: allow` tells it to
+            return cost
+        if source == "fallback" and remaining:
+            return self._count_in_share(cost, remaining)
+        return self.ceiling - remaining
 
-    def _count_in_share(self, d: Decision) -> int:
+    def _count_in_share(self, cost: int, remaining: int) -> int:
         """A server that decides alone may have only 1/n of the ceiling, which would look like a huge count.
 
         Its 5 hits are then 5 to 15 in a cluster of three. That decides a limit of 4 or of 15, but none in between.
         """
-        servers = round(self.ceiling / d.remaining)
-        own = max(self.ceiling // servers - d.remaining, d.cost)
-        asked = own if d.cost else own + 1  # a read asks about the next hit
+        servers = round(self.ceiling / remaining)
+        own = max(self.ceiling // servers - remaining, cost)
+        asked = own if cost else own + 1  # a read asks about the next hit
         if asked <= self.amount < asked * servers:
             raise UnavailableError(CUT_OFF)
         return own * servers
 
-    def acquired(self, d: Decision | None) -> bool:
+    def acquired(self, d: JSON | None) -> bool:
         """Report whether a log has admitted a hit."""
         if d is None:
             return False
-        if d.empty_share:
+        if d.get("empty_share"):
             raise UnavailableError(CUT_OFF)
-        return d.allowed
+        return d["allowed"] is True
 
-    def entries(self, d: Decision | None) -> tuple[int, float]:
+    def entries(self, d: JSON | None) -> tuple[int, float]:
         """Return the number of hits in a log, and the seconds until the oldest expires."""
         if d is None:
             return self.amount, 0.0
-        if d.source == "allow" or d.remaining >= self.log_size:
+        if d["source"] == "allow" or d["remaining"] >= self.log_size:
             return 0, self.seconds
-        wait = d.refill_after or d.reset_after or self.seconds
-        return self.log_size - d.remaining, min(wait, self.seconds - 0.001)  # `limits` takes it modulo the seconds
+        wait = (d.get("refill_after_ms") or d["reset_after_ms"] or 0) / 1000 or self.seconds
+        return self.log_size - d["remaining"], min(wait, self.seconds - 0.001)  # `limits` takes it modulo seconds
 
 
 def window_of(key: str, expiry: int | None = None) -> Window:
