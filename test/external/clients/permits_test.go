@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -108,6 +109,15 @@ func failedPermitWaits(s *scene) {
 	s.block(s.addrs[0], "jobs", s.Name())
 	s.connect(op{Addrs: s.addrs[:1]})
 	s.want(wait, "invalid")
+}
+
+func permitWaitsOverTLS(s *scene) {
+	s.connect(op{Addrs: []string{s.secure}, CAFile: s.caFile, Token: token})
+	for range 2 {
+		s.want(s.acquireWait("jobs", 20_000), "allowed")
+		s.want(s.acquireWait("jobs", 200), "deadline")
+		s.release()
+	}
 }
 
 // The older of two waiters loses its connection, and is still first after it has asked again at another node.
@@ -273,6 +283,22 @@ func interruptedWaits(s *scene) {
 	}
 }
 
+// A node that never completes a handshake may be frozen, so a wait for tokens goes on. One that refuses is down.
+func waitsWithoutANode(s *scene) {
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // the kernel accepts for it
+	check(s.T, err)
+	defer silent.Close()
+	wait, began := s.op("wait", "api", 1), time.Now()
+	s.connect(op{Addrs: []string{"https://" + silent.Addr().String()}, CAFile: s.caFile, Timeout: 100})
+	wait.Deadline = 1500
+	if r := s.do(wait); r.Allowed || time.Since(began) < 700*time.Millisecond {
+		s.Errorf("got %+v after %v, want a failure near the deadline", r, time.Since(began))
+	}
+	s.connect(op{Addrs: proctest.Addresses(s.T, nodes), Timeout: 2000})
+	s.want(s.op("wait", "api", 1), "unavailable")
+	s.want(s.acquireWait("jobs", 300), "deadline")
+}
+
 func pause(s *scene) {
 	hour, past := s.op("pause", "fast", 0), s.op("pause", "fast", 0)
 	hour.For, past.For = 3600_000, -1000
@@ -285,6 +311,9 @@ func pause(s *scene) {
 	wait := s.op("wait", "fast", 1)
 	wait.Deadline = 30_000
 	s.want(wait, "deadline")
+	slow := hour
+	slow.Key, slow.Quota = client.Key{s.Name()}, &client.Quota{Rate: "100/month"} // a pause would use up the month
+	s.want(slow, "invalid")
 	hour.Limit = "jobs"
 	s.want(hour, "invalid")
 }

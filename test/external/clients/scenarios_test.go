@@ -59,6 +59,7 @@ var scenarios = []scenario{
 	// permits_test.go
 	{name: "permits", run: permits},
 	{name: "failed waits for permits", run: failedPermitWaits, unreleased: true},
+	{name: "waits for permits over TLS", run: permitWaitsOverTLS, unreleased: true},
 	{name: "permits in turn", run: permitsInTurn, unreleased: true},
 	{name: "renewed permit", run: renewedPermit},
 	{name: "lost permit", run: lostPermit, unreleased: true},
@@ -66,6 +67,7 @@ var scenarios = []scenario{
 	{name: "late grant", run: lateGrant, unreleased: true},
 	{name: "grant after a cancellation", run: grantAfterCancellation, only: halfClose, unreleased: true},
 	{name: "interrupted waits", run: interruptedWaits, unreleased: true},
+	{name: "waits without a node", run: waitsWithoutANode},
 	{name: "pause", run: pause, unreleased: true},
 
 	// batched_test.go

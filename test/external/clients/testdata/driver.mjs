@@ -176,7 +176,7 @@ async function run(call) {
       await permits.pop().release();
       return { allowed: true };
     case "pause":
-      await client.pause(call.limit, call.key, call.for_ms);
+      await client.pause(call.limit, call.key, call.for_ms, { quota: call.quota });
       return { allowed: true };
     case "flood":
       return flood(call);

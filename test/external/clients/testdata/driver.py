@@ -163,7 +163,7 @@ async def call(client, q):
             await permits.pop()[1].aclose()
             return {"allowed": True}
         case "pause":
-            await resolve(client.pause(q["limit"], q["key"], q["for_ms"] / 1000))
+            await resolve(client.pause(q["limit"], q["key"], q["for_ms"] / 1000, quota=native(q.get("quota"))))
             return {"allowed": True}
     if q["op"] in ("take_all", "take_and_refund"):
         takes = [jatah.Take(t["limit"], t["key"], t["cost"]) for t in q["takes"]]
