@@ -106,7 +106,7 @@ func failedPermitWaits(s *scene) {
 	s.release()
 	s.want(s.acquireWait("api", 0), "invalid")
 	wait.Key = client.Key{s.Name()}
-	s.block(s.addrs[0], "jobs", s.Name())
+	s.block(s.cluster.http[0], "jobs", s.Name())
 	s.connect(op{Addrs: s.addrs[:1]})
 	s.want(wait, "invalid")
 }
