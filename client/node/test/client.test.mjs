@@ -278,6 +278,27 @@ test("a legacy policy gives way to the application's", () => {
   }
 });
 
+test("a legacy policy describes the tightest limit", () => {
+  const legacy = (limit, remaining, policy) => ({
+    "ratelimit-limit": limit,
+    "ratelimit-remaining": remaining,
+    ...(policy && { "ratelimit-policy": policy }),
+  });
+  const merged = (outer, inner) => {
+    const out = new Headers(outer);
+    setHeaders({ headers: inner }, false, out);
+    return Object.fromEntries(out);
+  };
+  const wide = legacy("100", "99", "100;w=60");
+  for (const tight of [legacy("2", "1", "2;w=3600"), legacy("100", "1", "100;w=3600"), legacy("2", "1")]) {
+    assert.deepEqual(merged(wide, tight), tight);
+    assert.deepEqual(merged(tight, wide), tight);
+  }
+  for (const own of ["3;w=1", "100;w=60, 2;w=3600"]) {
+    assert.deepEqual(merged(legacy("100", "99", own), legacy("2", "1", "2;w=3600")), legacy("2", "1", own));
+  }
+});
+
 test("a member in draft 12 is compared too", () => {
   const ours = '"api";r=5;t=9';
   for (const [theirs, wins] of [['"api";a=2;w=1', true], ['"api";a=5;w=60', true], ['"api";a=5;w=1', false]]) {

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 Headers = list[tuple[str, str]]
 
+LIMIT, POLICY = "ratelimit-limit", "ratelimit-policy"
 EXPOSE = "access-control-expose-headers"
 EXPOSED = (
     "Retry-After, RateLimit, RateLimit-Policy, X-RateLimit-Limit, X-RateLimit-Remaining, X-RateLimit-Reset, "
@@ -20,11 +21,10 @@ def merge(ours: Mapping[str, str], theirs: Headers) -> Headers:
 
     The lists RateLimit and RateLimit-Policy get the members of both. For members of the same name, and for headers with
     a single value, the limit with less left wins, and then the one with the longer wait. A legacy policy such as
-    30;w=10 has no names to merge by, so it gives way to any policy that the response has.
+    30;w=10 has no names to merge by, so it comes from the limiter that supplies RateLimit-Limit. A policy that does not
+    describe that header is the application's own, and stays.
     """
     present = {name.lower(): value for name, value in theirs}
-    if "ratelimit-policy" in present and not NAME.match(ours.get("ratelimit-policy", "")):
-        ours = {name: value for name, value in ours.items() if name != "ratelimit-policy"}
     if present.keys().isdisjoint(ours):
         return [*theirs, *ours.items()]
     added = dict(ours)
@@ -40,12 +40,31 @@ def merge(ours: Mapping[str, str], theirs: Headers) -> Headers:
             added = {name: value for name, value in added.items() if name not in triple}
         else:
             replaced |= triple
-    lists = merge_lists([*ours.items()], theirs)
+    if not NAME.match(ours.get(POLICY, "")):
+        lost_limit = LIMIT in ours and LIMIT not in added
+        if LIMIT in added and is_outdated(theirs, [*ours.items()]):
+            theirs = [header for header in theirs if header[0].lower() != POLICY]
+        elif POLICY in present or lost_limit:
+            added.pop(POLICY, None)
+    lists = merge_lists([*added.items()], theirs)
     added |= lists
     replaced |= lists.keys()
     if any(value == EXPOSED for _, value in theirs):
         added.pop(EXPOSE, None)
     return [*(header for header in theirs if header[0].lower() not in replaced), *added.items()]
+
+
+def is_outdated(theirs: Headers, ours: Headers) -> bool:
+    """Report whether their legacy policy describes their RateLimit-Limit, but not ours, which replaces it."""
+    shown = legacy_member(ours, limit_of=ours)
+    describes_us = shown is not None and legacy_member(theirs, limit_of=ours) == shown
+    return legacy_member(theirs, limit_of=theirs) is not None and not describes_us
+
+
+def legacy_member(headers: Headers, limit_of: Headers) -> str | None:
+    """Return the member of a legacy policy whose quota is the RateLimit-Limit of some headers."""
+    quotas = tuple(value + ";" for name, value in limit_of if name.lower() == LIMIT)
+    return next((member for member in members(headers, POLICY) if member.startswith(quotas)), None)
 
 
 def merge_lists(ours: Headers, theirs: Headers) -> dict[str, str]:
@@ -55,11 +74,12 @@ def merge_lists(ours: Headers, theirs: Headers) -> dict[str, str]:
     lists = {}
     for field in ("ratelimit", "ratelimit-policy"):
         merged = members(ours, field)
+        if not merged:
+            continue
         for name, member in members(theirs, field).items():
             if name in tighter or name not in merged:
                 merged[name] = member
-        if merged:
-            lists[field] = ", ".join(merged.values())
+        lists[field] = ", ".join(merged.values())
     return lists
 
 

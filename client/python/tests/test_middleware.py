@@ -79,6 +79,19 @@ class MiddlewareTest(unittest.TestCase):
         self.assertEqual(_headers.merge(ours, []), [*ours.items()])
         self.assertEqual(_headers.merge(ours, [("RateLimit-Policy", "3;w=1")]), [("RateLimit-Policy", "3;w=1")])
 
+    def test_a_legacy_policy_describes_the_tightest_limit(self):
+        def legacy(limit, remaining, policy=None):
+            headers = {"ratelimit-limit": limit, "ratelimit-remaining": remaining, "ratelimit-policy": policy}
+            return {name: value for name, value in headers.items() if value}
+
+        wide = legacy("100", "99", "100;w=60")
+        for tight in legacy("2", "1", "2;w=3600"), legacy("100", "1", "100;w=3600"), legacy("2", "1"):
+            for ours, theirs in (wide, tight), (tight, wide):
+                self.assertCountEqual(_headers.merge(ours, [*theirs.items()]), tight.items())
+        for own in "3;w=1", "100;w=60, 2;w=3600":
+            merged = _headers.merge(legacy("2", "1", "2;w=3600"), [*legacy("100", "99", own).items()])
+            self.assertCountEqual(merged, legacy("2", "1", own).items())
+
     def test_a_member_in_draft_12_is_compared_too(self):
         ours = '"api";r=5;t=9'
         for theirs, wins in ('"api";a=2;w=1', True), ('"api";a=5;w=60', True), ('"api";a=5;w=1', False):

@@ -57,17 +57,17 @@ func (s *HeaderSet) Add(o limitheaders.Options, now func() time.Time, items ...I
 	if len(items) == 0 {
 		return
 	}
-	if !o.OmitRateLimit || o.Legacy {
-		s.addLists(items, o.OmitRateLimit)
-	}
-	if o.OmitXRateLimit && !o.Legacy {
-		return
-	}
 	one := items[0]
 	for _, item := range items[1:] {
 		if item.Tighter(one) {
 			one = item
 		}
+	}
+	if !o.OmitRateLimit || o.Legacy {
+		s.addLists(items, one.Limit, o.OmitRateLimit)
+	}
+	if o.OmitXRateLimit && !o.Legacy {
+		return
 	}
 	s.vals[limitheaders.Limit] = one.Limit.limit
 	s.addRemaining(o, now, one.Decision)
@@ -91,7 +91,7 @@ func (s *HeaderSet) addRemaining(o limitheaders.Options, now func() time.Time, d
 }
 
 // addLists renders RateLimit and RateLimit-Policy, or only the latter in its legacy form.
-func (s *HeaderSet) addLists(items []Item, legacy bool) {
+func (s *HeaderSet) addLists(items []Item, tightest *Fixed, legacy bool) {
 	list := s.free
 	for i, item := range items {
 		if len(items) > 1 && superseded(items, i) {
@@ -112,7 +112,8 @@ func (s *HeaderSet) addLists(items []Item, legacy bool) {
 	}
 	s.set(limitheaders.RateLimit, list)
 	if legacy {
-		s.set(limitheaders.Policy, limitheaders.AppendLegacyPolicy(s.free, s.vals[limitheaders.Policy]))
+		policy := s.vals[limitheaders.Policy]
+		s.set(limitheaders.Policy, limitheaders.AppendLegacyPolicy(s.free, policy, tightest.policy, tightest.Capacity))
 	}
 }
 

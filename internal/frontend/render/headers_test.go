@@ -44,6 +44,7 @@ func show(head http.Header, names ...string) string {
 
 func TestSeveralLimitsShareTheFields(t *testing.T) {
 	burst, daily := window("burst", 100, time.Minute), window("daily", 1000, 24*time.Hour)
+	hourly := window("hourly", 100, time.Hour)
 	permits := FixedOf(&hybrid.KeyLimit{Capacity: 5, Spec: spec.Spec{Name: "jobs", Algorithm: spec.Concurrency, Max: 5}})
 	legacy := limitheaders.Options{OmitRateLimit: true, OmitXRateLimit: true, Legacy: true}
 	for _, row := range []struct {
@@ -72,6 +73,12 @@ func TestSeveralLimitsShareTheFields(t *testing.T) {
 		{legacy, 0, []Item{{permits, left(4, 0)}, {window(`a,";q=1;w=`, 7, time.Minute), left(3, time.Second)}},
 			` | 7;w=60 |  | 7 3 1 | `},
 		{legacy, 0, []Item{{permits, left(4, bucket.Never)}}, ` |  |  | 5 4 | `},
+		{legacy, 0, []Item{{permits, left(4, bucket.Never)}, {burst, left(99, time.Second)}}, ` |  |  | 5 4 | `},
+		{legacy, 0, []Item{{burst, left(3, time.Second)}, {hourly, left(9, time.Hour)}}, ` | 100;w=60 |  | 100 3 1 | `},
+		{legacy, 0, []Item{{burst, left(9, time.Second)}, {hourly, left(3, time.Hour)}},
+			` | 100;w=3600 |  | 100 3 3600 | `},
+		{legacy, 0, []Item{{burst, left(9, time.Second)}, {daily, left(3, time.Hour)}, {hourly, left(9, time.Hour)}},
+			` | 1000;w=86400, 100;w=3600 |  | 1000 3 3600 | `},
 		{limitheaders.Options{}, 0, nil, ` |  |  |  | `},
 	} {
 		head := http.Header{}

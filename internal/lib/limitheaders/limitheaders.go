@@ -3,6 +3,7 @@
 package limitheaders
 
 import (
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -67,17 +68,34 @@ func (v *Values) put(head http.Header, names *[Num - Limit]string) {
 	}
 }
 
-// AppendLegacyPolicy appends a list of RateLimit-Policy in its older form, in which "api";q=30;w=10 is 30;w=10. That
-// form requires a window, so a member without one is left out.
-func AppendLegacyPolicy(b []byte, policy string) []byte {
-	separator := ""
+// AppendLegacyPolicy appends a list of RateLimit-Policy in its older form, in which "api";q=30;w=10 is 30;w=10. limit
+// is the value of RateLimit-Limit, and tightest is the part of the list that belongs to the same limit.
+//
+// A client finds the window of RateLimit-Limit by its number, so the older form lists each quota once. It also requires
+// a window. If the tightest limit has none, nothing is appended, because a client would use another limit's window.
+func AppendLegacyPolicy(b []byte, policy, tightest string, limit int64) []byte {
+	shown, separator := longestWindow(tightest, limit), ""
+	if shown == "" {
+		return b
+	}
 	for name, member := range members(policy) {
-		if quota := strings.TrimPrefix(member[len(name):], ";q="); strings.Contains(quota, ";w=") {
-			b = append(append(b, separator...), quota...)
+		if quota := param(member, ";q="); member == shown || quota != limit && member == longestWindow(policy, quota) {
+			b = append(append(b, separator...), strings.TrimPrefix(member[len(name):], ";q=")...)
 			separator = ", "
 		}
 	}
 	return b
+}
+
+// longestWindow returns the member of a policy that allows a quota in the longest window, or "" if none has a window.
+func longestWindow(policy string, quota int64) (longest string) {
+	var seconds int64
+	for _, member := range members(policy) {
+		if w := param(member, ";w="); param(member, ";q=") == quota && seconds < w && w != math.MaxInt64 {
+			longest, seconds = member, w
+		}
+	}
+	return longest
 }
 
 // These are the names as their specifications spell them. JSON, unlike HTTP, compares names by case.

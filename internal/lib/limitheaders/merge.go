@@ -10,8 +10,10 @@ import (
 
 // Merge adds the fields to a response that an outer limiter may have filled. It appends to the lists RateLimit and
 // RateLimit-Policy. For equal names, and in the single-value fields, the limit with less left wins. It replaces
-// Retry-After, because only the last limiter denies. A legacy policy has no names to merge by, so it gives way to any
-// policy that the response has.
+// Retry-After, because only the last limiter denies.
+//
+// A legacy policy has no names to merge by, so it comes from the limiter that supplies RateLimit-Limit. A policy that
+// does not describe that header is the application's own, and stays.
 func (v *Values) Merge(head http.Header, o Options) {
 	hasLists := head[Names[RateLimit]] != nil || head[Names[Policy]] != nil
 	hasRemaining := head[XNames[Remaining-Limit]] != nil || head[LegacyNames[Remaining-Limit]] != nil
@@ -25,13 +27,38 @@ func (v *Values) Merge(head http.Header, o Options) {
 	if !o.OmitXRateLimit {
 		other.OmitXRateLimit = !rest.clearIfTighter(head, &XNames)
 	}
+	outerLimit := head.Get(LegacyNames[0])
 	if o.Legacy {
 		other.Legacy = rest.clearIfTighter(head, &LegacyNames)
 	}
 	rest.Put(head, other)
-	if legacy := quoted(v[Policy]) == ""; !legacy || head[Names[Policy]] == nil {
+	if hasNames := v[RateLimit] != "" || quoted(v[Policy]) != ""; hasNames {
 		mergeLists(head, v[RateLimit], v[Policy])
+	} else if other.Legacy {
+		v.replaceLegacyPolicy(head, outerLimit)
 	}
+}
+
+// replaceLegacyPolicy sets our legacy policy, after our RateLimit-Limit has replaced outerLimit.
+func (v *Values) replaceLegacyPolicy(head http.Header, outerLimit string) {
+	theirs, shown := strings.Join(head[Names[Policy]], ","), legacyMember(v[Policy], v[Limit])
+	describesUs := shown != "" && legacyMember(theirs, v[Limit]) == shown
+	if legacyMember(theirs, outerLimit) != "" && !describesUs {
+		delete(head, Names[Policy])
+	}
+	if head[Names[Policy]] == nil && v[Policy] != "" {
+		head.Set(Names[Policy], v[Policy])
+	}
+}
+
+// legacyMember returns the member of a legacy policy that has the quota, or "".
+func legacyMember(policy, quota string) string {
+	for _, member := range members(policy) {
+		if strings.HasPrefix(member, quota+";") {
+			return member
+		}
+	}
+	return ""
 }
 
 // clearIfTighter deletes the named fields if v is tighter than they say. It reports whether it has done so.

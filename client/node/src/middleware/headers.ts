@@ -37,6 +37,8 @@ export function setHeaders({ headers, denial }: Verdict, crossOrigin: boolean, o
 /** Returns the headers to set. The lists name every limit, and the tightest limit supplies the single values. */
 function merge(headers: HeaderValues, out: ResponseHeaders): HeaderValues {
   const ours = Object.fromEntries(Object.entries(headers).map(([name, value]) => [name.toLowerCase(), value]));
+  const theirLimit = out.get("ratelimit-limit");
+  const sendsLimit = "ratelimit-limit" in ours;
 
   for (const prefix of SINGLE_PREFIXES) {
     const names = ["limit", "remaining", "reset"].map((field) => prefix + field);
@@ -52,8 +54,15 @@ function merge(headers: HeaderValues, out: ResponseHeaders): HeaderValues {
     }
   }
 
-  // A legacy policy such as 30;w=10 has no names to merge by, so it gives way to any policy that the response has.
-  if (out.get("ratelimit-policy") && !QUOTED_NAME.test(ours["ratelimit-policy"] ?? "")) delete ours["ratelimit-policy"];
+  // A legacy policy such as 30;w=10 has no names to merge by, so it comes from the limiter that supplies
+  // RateLimit-Limit. A policy that does not describe that header is the application's own, and stays.
+  if (!QUOTED_NAME.test(ours["ratelimit-policy"] ?? "")) {
+    const [limit, theirs] = [ours["ratelimit-limit"], out.get("ratelimit-policy")];
+    const shown = legacyMember(ours["ratelimit-policy"], limit);
+    const describesUs = shown !== undefined && legacyMember(theirs, limit) === shown;
+    if (limit && legacyMember(theirs, theirLimit) && !describesUs) out.delete("ratelimit-policy");
+    if (out.get("ratelimit-policy") || (sendsLimit && !limit)) delete ours["ratelimit-policy"];
+  }
 
   // One limit may be stacked with two keys. It is listed once, for the key that has less left.
   const replaced = new Set<string>();
@@ -76,6 +85,11 @@ function merge(headers: HeaderValues, out: ResponseHeaders): HeaderValues {
 function members(list: string | null | undefined): Map<string, string> {
   const all = (list?.match(MEMBER) ?? []).map((member) => member.trim()).filter(Boolean);
   return new Map(all.map((member) => [QUOTED_NAME.exec(member)?.[0] ?? member, member]));
+}
+
+/** Returns the member of a legacy policy that has the quota. */
+function legacyMember(policy: string | null | undefined, quota: string | null | undefined): string | undefined {
+  return quota ? [...members(policy).values()].find((member) => member.startsWith(`${quota};`)) : undefined;
 }
 
 /** Reports whether our member has fewer tokens left, or as many and a longer wait. */
