@@ -28,8 +28,9 @@ func UnaryServer(rules *middleware.RuleSet) grpc.UnaryServerInterceptor {
 	return func(
 		ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 	) (resp any, err error) {
-		v, fields, err := decide(ctx, rules, info.FullMethod)
-		_ = grpc.SetTrailer(ctx, fields)
+		ctx, fields := withFields(ctx)
+		defer func() { _ = grpc.SetTrailer(ctx, fields()) }()
+		v, err := decide(ctx, rules, info.FullMethod)
 		if err != nil {
 			return nil, err
 		}
@@ -44,7 +45,7 @@ func UnaryServer(rules *middleware.RuleSet) grpc.UnaryServerInterceptor {
 		resp, err = handler(middleware.NewContext(ctx, v), req)
 		done = true
 		if err == nil {
-			_ = grpc.SetHeader(ctx, fields) // fails if the handler has sent its header
+			_ = grpc.SetHeader(ctx, fields()) // fails if the handler has sent its header
 		}
 		return resp, err
 	}
@@ -54,9 +55,9 @@ func UnaryServer(rules *middleware.RuleSet) grpc.UnaryServerInterceptor {
 func StreamServer(rules *middleware.RuleSet) grpc.StreamServerInterceptor {
 	warnUnreachable(rules)
 	return func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
-		ctx := ss.Context()
-		v, fields, err := decide(ctx, rules, info.FullMethod)
-		ss.SetTrailer(fields)
+		ctx, fields := withFields(ss.Context())
+		defer func() { ss.SetTrailer(fields()) }()
+		v, err := decide(ctx, rules, info.FullMethod)
 		if err != nil {
 			return err
 		}
@@ -84,7 +85,7 @@ type stream struct {
 	grpc.ServerStream
 	ctx    context.Context
 	sent   int64
-	fields metadata.MD // for the header
+	fields func() metadata.MD // for the header
 	added  sync.Once
 }
 
@@ -92,7 +93,7 @@ func (s *stream) Context() context.Context { return s.ctx }
 
 // addFields runs only when the header is about to leave anyway. A client does not retry a call that has sent a header.
 func (s *stream) addFields() {
-	s.added.Do(func() { _ = s.SetHeader(s.fields) })
+	s.added.Do(func() { _ = s.SetHeader(s.fields()) })
 }
 
 func (s *stream) SendHeader(md metadata.MD) error {
@@ -109,8 +110,8 @@ func (s *stream) SendMsg(m any) error {
 	return err
 }
 
-// decide applies the rules to a call and returns its rate limit fields. The error is the status of a denial.
-func decide(ctx context.Context, rules *middleware.RuleSet, method string) (*middleware.Verdict, metadata.MD, error) {
+// decide applies the rules to a call and adds their limits to its fields. The error is the status of a denial.
+func decide(ctx context.Context, rules *middleware.RuleSet, method string) (*middleware.Verdict, error) {
 	from := ""
 	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
 		from = p.Addr.String()
@@ -120,13 +121,14 @@ func decide(ctx context.Context, rules *middleware.RuleSet, method string) (*mid
 	target := (&url.URL{Path: method}).EscapedPath()
 	q, err := rules.NewRequest(ctx, http.MethodPost, host, target, from, header)
 	if err != nil {
-		return nil, nil, status.Error(codes.InvalidArgument, "the name of the method is malformed")
+		return nil, status.Error(codes.InvalidArgument, "the name of the method is malformed")
 	}
 	v := rules.Decide(ctx, q)
+	ctx.Value(fieldsKey{}).(*callFields).add(v)
 	if v.OK {
-		return v, fieldsOf(v), nil
+		return v, nil
 	}
-	return v, fieldsOf(v), denial(v)
+	return v, denial(v)
 }
 
 // headerOf converts the metadata to headers, without pseudo-headers and binary values.
@@ -147,13 +149,37 @@ func headerOf(ctx context.Context) (h http.Header, host string) {
 
 func isBinary(name string) bool { return name != "-bin" && strings.HasSuffix(name, "-bin") }
 
-// fieldsOf returns the rate limit headers as metadata. It omits grpc-retry-pushback-ms, which would replace the
-// client's backoff and ignore its deadline: all calls of a burst would retry for the same token.
-func fieldsOf(v *middleware.Verdict) metadata.MD {
-	h := http.Header{}
-	v.SetHeaders(h)
-	md := make(metadata.MD, len(h))
-	for name, values := range h {
+// callFields holds the rate limit headers of one call. Metadata can only be appended to, so stacked interceptors merge
+// their limits here, and the outermost sends the result.
+type callFields struct {
+	mu     sync.Mutex // an interceptor between ours may start a goroutine
+	header http.Header
+}
+
+type fieldsKey struct{}
+
+// withFields returns a context that has callFields, and a function for the metadata that the caller must send.
+func withFields(ctx context.Context) (context.Context, func() metadata.MD) {
+	if ctx.Value(fieldsKey{}) != nil {
+		return ctx, func() metadata.MD { return nil }
+	}
+	f := &callFields{header: http.Header{}}
+	return context.WithValue(ctx, fieldsKey{}, f), f.metadata
+}
+
+func (f *callFields) add(v *middleware.Verdict) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	v.SetHeaders(f.header)
+}
+
+// metadata omits grpc-retry-pushback-ms, which would replace the client's backoff and ignore its deadline: all calls of
+// a burst would retry for the same token.
+func (f *callFields) metadata() metadata.MD {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	md := make(metadata.MD, len(f.header))
+	for name, values := range f.header {
 		md.Set(name, values...) // in lower case
 	}
 	return md
