@@ -7,17 +7,14 @@ import (
 
 // ReportSuccess tells the middleware that the request has succeeded, so that the limits with [RuleLimit.RefundSuccess]
 // get their tokens back. Call it in a login handler once the password has proved correct, with the request's context,
-// and before the handler returns. It reaches nested middlewares too, and does nothing if no rule asks for it.
+// or that of gin or Fiber, and before the handler returns. It reaches nested middlewares too, and does nothing if no
+// rule asks for it.
 func ReportSuccess(ctx context.Context) {
-	for {
-		c, ok := ctx.Value(innermostKey{}).(*verdictContext)
-		if !ok {
-			return
-		}
+	c, ok := requestValue(ctx, innermostKey{}).(*verdictContext)
+	for ; ok; c, ok = c.Context.Value(innermostKey{}).(*verdictContext) {
 		if v := c.verdict; v != nil && v.work != nil {
 			v.work.matcher.succeeded.Store(true)
 		}
-		ctx = c.Context
 	}
 }
 
