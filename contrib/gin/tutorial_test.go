@@ -34,7 +34,8 @@ func routes(node *jatah.Node, rules *middleware.RuleSet) http.Handler {
 // signIn stands for your authentication.
 func signIn(c *gin.Context) {
 	if c.GetHeader("Authorization") == "Bearer key-of-ada" {
-		c.Request = c.Request.WithContext(context.WithValue(c.Request.Context(), accountKey{}, "ada"))
+		// Change the request in place: the server would not remove the temporary files of an upload to a copy.
+		*c.Request = *c.Request.WithContext(context.WithValue(c.Request.Context(), accountKey{}, "ada"))
 	}
 }
 
