@@ -55,19 +55,44 @@ func nestedModules(t *testing.T) []string {
 	return folders
 }
 
-// A release begins with this test, and passes its tag.
-func TestAllFilesNameOneVersion(t *testing.T) {
-	want := "v" + version(t)
+// required returns the version of Jatah that a nested module requires.
+func required(t *testing.T, folder string) string {
+	t.Helper()
+	return find(t, folder+"/go.mod", module+` (v\S+)`)
+}
+
+// isReleased reports whether the changelog says that a version has a tag, or is about to get one.
+func isReleased(t *testing.T, version string) bool {
+	t.Helper()
+	_, rest, found := strings.Cut(read(t, root, "CHANGELOG.md"), "\n## "+strings.TrimPrefix(version, "v")+"\n")
+	section, _, _ := strings.Cut(rest, "\n## ")
+	return found && !strings.Contains(section, "has no tag yet")
+}
+
+// Users do not follow the line "replace" of a nested module, so Go must find the version that it requires.
+func TestNestedModulesRequireACommitOrARelease(t *testing.T) {
+	namesACommit := regexp.MustCompile(`\d{14}-[0-9a-f]{12}$`)
 	for _, folder := range nestedModules(t) {
-		if got := find(t, folder+"/go.mod", module+` (v\S+)`); got != want {
-			t.Errorf("%s/go.mod requires %s, but the chart's appVersion is %s; name one version", folder, got, want)
+		if got := required(t, folder); !namesACommit.MatchString(got) && !isReleased(t, got) {
+			t.Errorf("%s/go.mod requires %s, which is not released; see CONTRIBUTING.md#change-a-module-of-contrib",
+				folder, got)
 		}
 	}
+}
+
+// A release begins with this test, and passes its tag.
+func TestAllFilesNameOneVersion(t *testing.T) {
 	if *tag == "" {
-		return
+		t.Skip("needs -tag")
 	}
+	want := "v" + version(t)
 	if *tag != want {
 		t.Errorf("the tag is %s, but the files name %s; see CONTRIBUTING.md#make-a-release", *tag, want)
+	}
+	for _, folder := range nestedModules(t) {
+		if got := required(t, folder); got != want {
+			t.Errorf("%s/go.mod requires %s; raise it to %s", folder, got, want)
+		}
 	}
 	heading := find(t, "CHANGELOG.md", `(?m)^## (\S+)`)
 	if strings.TrimPrefix(heading, "v") != version(t) {

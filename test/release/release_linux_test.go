@@ -124,11 +124,13 @@ func checkStatic(t *testing.T, path string) {
 
 func TestAReleaseStopsAtAFailedCheck(t *testing.T) {
 	repository, _ := copyRepository(t)
-	for _, c := range []struct{ tag, reason string }{
-		{"v99.0.0", "the tag is v99.0.0, but the files name"},
-		{"v" + version(t), "NOT CHECKED"},
+	released := "v" + version(t)
+	for _, c := range []struct{ tag, requires, reason string }{
+		{"v99.0.0", released, "the tag is v99.0.0, but the files name"},
+		{released, "v0.0.1", "requires v0.0.1; raise it to " + released},
+		{released, released, "NOT CHECKED"},
 	} {
-		repository.run(t, "git commit -q --allow-empty -m next && git tag "+c.tag)
+		repository.run(t, raise(t, c.requires)+" && git commit -q -a --allow-empty -m next && git tag -f "+c.tag)
 		out, err := repository.try(t, "GOVULNDB=file:///absent goreleaser release --clean --skip=docker,sbom")
 		if err == nil || !strings.Contains(out, c.reason) {
 			t.Errorf("%s: %v, want a failure with %q\n%s", c.tag, err, c.reason, out)
@@ -145,17 +147,7 @@ func TestUsersCanFetchARelease(t *testing.T) {
 	repository.run(t, fmt.Sprintf("git tag %s && git push -q origin %[1]s", released))
 	repository.run(t, "goreleaser release "+skips+",nfpm")
 
-	// The user has a module cache of their own, so that the machine's never holds a false release.
-	// Other modules come from the machine's cache, which go.sum has checked.
-	proxies := strings.Fields(repository.run(t, "go env GOMODCACHE GOPROXY"))
-	user := shell{dir: t.TempDir(), env: []string{
-		"GOMODCACHE=" + t.TempDir(), "GOBIN=" + t.TempDir(), "GOWORK=off", "GOSUMDB=off", "GOPRIVATE=" + module,
-		"GOPROXY=file://" + proxies[0] + "/cache/download," + proxies[1],
-		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://" + remote + ".insteadOf",
-		"GIT_CONFIG_VALUE_0=https://" + module,
-		// With the settings of the release, Go need not compile the other modules again.
-		"CGO_ENABLED=0", "GOFLAGS=" + strings.TrimSpace(repository.run(t, "go env GOFLAGS")) + " -trimpath -modcacherw",
-	}}
+	user := newUser(t, remote)
 	// Go makes the module's archive from the tag, as a public proxy would. Its downloads then serve as a file-based
 	// proxy, and Git is out of reach.
 	user.run(t, fmt.Sprintf(`go mod download %s@%s && cp -r "$GOMODCACHE/cache/download" proxy
@@ -164,10 +156,6 @@ func TestUsersCanFetchARelease(t *testing.T) {
 		go install %s/cmd/jatah@%s && "$GOBIN/jatah" version`, module, released),
 		"jatah "+released, "without the Envoy port")
 	for _, folder := range nestedModules(t) {
-		nested := module + "/" + folder
-		user.dir = t.TempDir()
-		write(t, filepath.Join(user.dir, "hello.go"), fmt.Sprintf("package hello\n\nimport _ %q\n", nested))
-		user.run(t, fmt.Sprintf("go mod init hello && go get %s@%s && go mod tidy && go build", nested, released))
-		user.expect(t, "go list -m "+module, module+" "+released)
+		user.install(t, folder, released, released)
 	}
 }
