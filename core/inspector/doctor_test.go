@@ -91,7 +91,8 @@ func TestFindingsOfANode(t *testing.T) {
 		{"instances whose own limits differ", func(w *review, c *healthReport) {
 			c.Limits, c.IsInstance = map[string]string{"own": "a"}, true
 			w.reports["n3"] = &healthReport{Protocol: 2, Limits: map[string]string{"own": "b"}, IsInstance: true}
-		}, "limits", false, "own ... n2, another on n3"},
+			c.Quotas, w.reports["n3"].Quotas = map[string]string{"own": "5/s"}, map[string]string{"own": "9/s"}
+		}, "limits", false, "own ... n2 (5/s), another on n3 (9/s)"},
 		{"a far instance without settings", func(w *review, c *healthReport) {
 			w.reports["n1"].Membership.Tick, w.reports["n1"].Membership.WAN = 200*time.Millisecond, true
 			c.Membership.Farthest, c.IsInstance = 300*time.Millisecond, true
