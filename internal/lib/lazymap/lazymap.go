@@ -3,8 +3,7 @@
 // Use it instead of xsync.Map and sync.Map in each type that a node points to. Go compiles all methods of a generic
 // type again in each package that can reach the type, even through unexported fields, which takes about a second per
 // package for the maps of a node. A generic function is compiled only where it is called. So Map has no methods, and
-// its field does not name the type of the xsync.Map. For the same reason, prefer atomic.Value to an atomic.Pointer to a
-// struct with an embedded field, whose promoted methods would be compiled again too.
+// its field does not name the type of the xsync.Map.
 package lazymap
 
 import (
