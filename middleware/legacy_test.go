@@ -15,6 +15,7 @@ import (
 func TestTheLegacyPolicyDescribesTheLimit(t *testing.T) {
 	limits := []jatah.Limit{
 		{Name: "wide", Rate: jatah.PerMinute(100)},
+		{Name: "twin", Rate: jatah.PerMinute(100)},
 		{Name: "hourly", Rate: jatah.PerHour(100)},
 		{Name: "large", Rate: jatah.PerHour(1000)},
 		{Name: "tight", Rate: jatah.PerHour(2)},
@@ -31,6 +32,7 @@ func TestTheLegacyPolicyDescribesTheLimit(t *testing.T) {
 		{stack: "wide large+tight", limit: "2", policy: "1000;w=3600, 2;w=3600"},
 		{stack: "wide hourly", limit: "100", policy: "100;w=3600"},
 		{stack: "wide+hourly", limit: "100", policy: "100;w=3600"},
+		{stack: "wide+twin", limit: "100", policy: "100;w=60"},
 		{stack: "both", limit: "100", policy: "100;w=3600"},
 		{stack: "wide+large", limit: "100", policy: "100;w=60, 1000;w=3600"},
 		{stack: "wide permits", limit: "2"},

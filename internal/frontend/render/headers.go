@@ -112,8 +112,7 @@ func (s *HeaderSet) addLists(items []Item, tightest *Fixed, legacy bool) {
 	}
 	s.set(limitheaders.RateLimit, list)
 	if legacy {
-		policy := s.vals[limitheaders.Policy]
-		s.set(limitheaders.Policy, limitheaders.AppendLegacyPolicy(s.free, policy, tightest.policy, tightest.Capacity))
+		s.vals[limitheaders.Policy] = limitheaders.LegacyPolicy(s.vals[limitheaders.Policy], tightest.policy, tightest.limit)
 	}
 }
 

@@ -78,7 +78,7 @@ func TestSeveralLimitsShareTheFields(t *testing.T) {
 		{legacy, 0, []Item{{burst, left(9, time.Second)}, {hourly, left(3, time.Hour)}},
 			` | 100;w=3600 |  | 100 3 3600 | `},
 		{legacy, 0, []Item{{burst, left(9, time.Second)}, {daily, left(3, time.Hour)}, {hourly, left(9, time.Hour)}},
-			` | 1000;w=86400, 100;w=3600 |  | 1000 3 3600 | `},
+			` | 100;w=3600, 1000;w=86400 |  | 1000 3 3600 | `},
 		{limitheaders.Options{}, 0, nil, ` |  |  |  | `},
 	} {
 		head := http.Header{}

@@ -3,7 +3,6 @@
 package limitheaders
 
 import (
-	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -68,31 +67,36 @@ func (v *Values) put(head http.Header, names *[Num - Limit]string) {
 	}
 }
 
-// AppendLegacyPolicy appends a list of RateLimit-Policy in its older form, in which "api";q=30;w=10 is 30;w=10. limit
-// is the value of RateLimit-Limit, and tightest is the part of the list that belongs to the same limit.
+// LegacyPolicy returns a list of RateLimit-Policy in its older form, in which "api";q=30;w=10 is 30;w=10. limit is the
+// value of RateLimit-Limit, and tightest is the part of the list that belongs to the same limit.
 //
 // A client finds the window of RateLimit-Limit by its number, so the older form lists each quota once. It also requires
-// a window. If the tightest limit has none, nothing is appended, because a client would use another limit's window.
-func AppendLegacyPolicy(b []byte, policy, tightest string, limit int64) []byte {
-	shown, separator := longestWindow(tightest, limit), ""
+// a window. If the tightest limit has none, the result is empty, because a client would use another limit's window.
+func LegacyPolicy(policy, tightest, limit string) string {
+	shown := legacyMember(tightest, limit)
 	if shown == "" {
-		return b
+		return ""
 	}
+	list := make([]string, 0, 4) // on the stack for most rules
 	for name, member := range members(policy) {
-		if quota := param(member, ";q="); member == shown || quota != limit && member == longestWindow(policy, quota) {
-			b = append(append(b, separator...), strings.TrimPrefix(member[len(name):], ";q=")...)
-			separator = ", "
+		quota, _, _ := strings.Cut(strings.TrimPrefix(member[len(name):], ";q="), ";")
+		chosen := shown
+		if quota != limit {
+			chosen = legacyMember(policy, quota)
+		}
+		if chosen != "" && !slices.Contains(list, chosen) {
+			list = append(list, chosen)
 		}
 	}
-	return b
+	return strings.Join(list, ", ")
 }
 
-// longestWindow returns the member of a policy that allows a quota in the longest window, or "" if none has a window.
-func longestWindow(policy string, quota int64) (longest string) {
-	var seconds int64
-	for _, member := range members(policy) {
-		if w := param(member, ";w="); param(member, ";q=") == quota && seconds < w && w != math.MaxInt64 {
-			longest, seconds = member, w
+// legacyMember returns the older form of the member that has a quota and the longest window, or "" if there is none.
+func legacyMember(policy, quota string) (longest string) {
+	for name, member := range members(policy) {
+		member = strings.TrimPrefix(member[len(name):], ";q=")
+		if strings.HasPrefix(member, quota+";w=") && (longest == "" || param(member, ";w=") > param(longest, ";w=")) {
+			longest = member
 		}
 	}
 	return longest

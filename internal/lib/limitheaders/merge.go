@@ -43,22 +43,12 @@ func (v *Values) Merge(head http.Header, o Options) {
 func (v *Values) replaceLegacyPolicy(head http.Header, outerLimit string) {
 	theirs, shown := strings.Join(head[Names[Policy]], ","), legacyMember(v[Policy], v[Limit])
 	describesUs := shown != "" && legacyMember(theirs, v[Limit]) == shown
-	if legacyMember(theirs, outerLimit) != "" && !describesUs {
+	if quoted(theirs) == "" && legacyMember(theirs, outerLimit) != "" && !describesUs {
 		delete(head, Names[Policy])
 	}
 	if head[Names[Policy]] == nil && v[Policy] != "" {
 		head.Set(Names[Policy], v[Policy])
 	}
-}
-
-// legacyMember returns the member of a legacy policy that has the quota, or "".
-func legacyMember(policy, quota string) string {
-	for _, member := range members(policy) {
-		if strings.HasPrefix(member, quota+";") {
-			return member
-		}
-	}
-	return ""
 }
 
 // clearIfTighter deletes the named fields if v is tighter than they say. It reports whether it has done so.
