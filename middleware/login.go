@@ -10,16 +10,13 @@ import (
 // or that of gin or Fiber, and before the handler returns. It reaches nested middlewares too, and does nothing if no
 // rule asks for it.
 func ReportSuccess(ctx context.Context) {
-	c, ok := requestValue(ctx, innermostKey{}).(*verdictContext)
-	for ; ok; c, ok = c.Context.Value(innermostKey{}).(*verdictContext) {
+	c, ok := requestValue(ctx, contextKey{}).(*verdictContext)
+	for ; ok; c, ok = c.Context.Value(contextKey{}).(*verdictContext) {
 		if v := c.verdict; v != nil && v.work != nil {
 			v.work.matcher.succeeded.Store(true)
 		}
 	}
 }
-
-// innermostKey asks a context for its innermost verdictContext.
-type innermostKey struct{}
 
 // Failures is a [RuleLimit.Counts] that counts every status from 400 to 499, except 408 and 429. For a login, prefer
 // [RuleLimit.RefundSuccess], which also counts a wrong password that gets 200 or a redirect.
