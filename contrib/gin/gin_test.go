@@ -80,3 +80,38 @@ func TestGinStreamsBehindTheMiddleware(t *testing.T) {
 		t.Errorf("%v are left, want 92: %v", s.Balance, err)
 	}
 }
+
+// A WebSocket library takes over the connection from c.Writer.
+func TestARuleSeesThatAHandlerTakesOverTheConnection(t *testing.T) {
+	node, seen := start(t), make(chan int, 1)
+	use := middleware.RuleLimit{
+		Limiter: node.MustDefine(jatah.Limit{Name: "api", Rate: jatah.PerDay(2)}),
+		Key:     middleware.ByIP,
+		Counts:  func(status int) bool { seen <- status; return true },
+	}
+	rules, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{use}}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	gin.SetMode(gin.ReleaseMode)
+	router := gin.New()
+	router.GET("/", jatahgin.Middleware(rules), func(c *gin.Context) {
+		conn, _, err := c.Writer.Hijack()
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer conn.Close()
+		_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\n\r\n")
+	})
+	srv := httptest.NewServer(router)
+	defer srv.Close()
+	res, err := http.Get(srv.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = res.Body.Close()
+	if status := <-seen; res.StatusCode != 101 || status != 101 {
+		t.Errorf("the client got %d and the rule %d, want 101", res.StatusCode, status)
+	}
+}

@@ -25,9 +25,9 @@ func ginShop(t *testing.T, cfg shopConfig) shop {
 		r.Any(path, gin.WrapH(h))
 	}
 	r.GET("/proxy", gin.WrapH(httputil.NewSingleHostReverseProxy(backend(t))))
-	r.Any("/page", func(c *gin.Context) { c.String(http.StatusOK, page) })
+	r.Any("/page", func(c *gin.Context) { c.String(http.StatusOK, "%s", page) })
 	r.GET("/panic", func(*gin.Context) { panic("broken") })
-	r.Any("/verdict", func(c *gin.Context) { c.String(http.StatusOK, verdictOf(c)) })
+	r.Any("/verdict", func(c *gin.Context) { c.String(http.StatusOK, "%s", verdictOf(c)) })
 	r.Any("/stream", func(c *gin.Context) {
 		c.Writer.Flush()
 		c.Stream(func(w io.Writer) bool {
@@ -49,7 +49,7 @@ func ginShop(t *testing.T, cfg shopConfig) shop {
 		if c.Query("password") == "right" {
 			middleware.ReportSuccess(c)
 		}
-		c.String(http.StatusOK, page)
+		c.String(http.StatusOK, "%s", page)
 	})
 	r.GET("/forbidden", func(c *gin.Context) { c.Status(http.StatusForbidden) })
 	r.GET("/slow", func(c *gin.Context) {
