@@ -42,12 +42,12 @@ func wantPaused(t *testing.T, what string, c *testnode.Cluster, key string, left
 	}
 }
 
-// throttlesOnce is a destination that answers its first request with a 429.
+// throttlesOnce is a destination that answers its tenth request with a 429. By then, each replica has a booking.
 type throttlesOnce struct{ requests atomic.Int64 }
 
 func (d *throttlesOnce) RoundTrip(*http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
-	if d.requests.Add(1) == 1 {
+	if d.requests.Add(1) == 10 {
 		w.Header().Set("Retry-After", "30")
 		w.WriteHeader(http.StatusTooManyRequests)
 	}
@@ -87,12 +87,12 @@ func TestOne429PausesAllReplicas(t *testing.T) {
 				})
 			}
 			time.Sleep(29 * time.Second)
-			during := destination.requests.Load() - 1
+			during := destination.requests.Load() - 10
 			time.Sleep(11 * time.Second)
 			cancel()
 			senders.Wait()
 			expect.Equal(t, fmt.Sprint("no request during the pause, of ", during), during == 0, row.shared)
-			expect.InRange(t, "requests in the next 11 s", destination.requests.Load()-1-during, 85, 112)
+			expect.InRange(t, "requests in the next 11 s", destination.requests.Load()-10-during, 85, 112)
 		})
 	}
 }
@@ -136,6 +136,8 @@ func TestAPauseEndsLocalDecisions(t *testing.T) {
 				expect.Equal(t, "the source before", l.Take(t.Context(), key, 1).Source, jatah.SourceLocal)
 				must(t, c.Limiter(3, "api").Pause(t.Context(), key, time.Minute))
 				wantPaused(t, "afterwards", c, key, time.Minute)
+				time.Sleep(time.Second) // a delta that the owner had not counted before the pause would extend it
+				expect.InRange(t, "the wait", limittest.Peek(t, l, key).RetryAfter, 58900*time.Millisecond, 59*time.Second)
 			})
 		})
 	}

@@ -66,3 +66,14 @@ func TestReturningABookingKeepsThePause(t *testing.T) {
 	expect.Equal(t, "the status of Unbook", reply.Status, OK)
 	l.wantPause("afterwards", o, 30*time.Second)
 }
+
+func TestAPauseWaitsForGrants(t *testing.T) {
+	l := newFixture(t, tenASecond)
+	o := l.owner()
+	l.decide(o, Request{Op: ApplyDelta, From: 2, Grant: GrantDelta{ID: 1, Want: 50}})
+	reply, recalls := l.decide(o, pauseFor(time.Minute))
+	expect.Equal(t, "status and recalls", []any{reply.Status, len(recalls)}, []any{Retry, 1})
+	l.decide(o, Request{Op: ApplyDelta, From: 2, Grant: GrantDelta{ID: 1, Granted: 10, Used: 6, Returned: 4}})
+	l.decide(o, pauseFor(time.Minute))
+	l.wantPause("once the grant is back", o, time.Minute)
+}
