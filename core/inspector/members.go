@@ -116,10 +116,8 @@ func (in *Inspector) handleInfo(context.Context, string, []byte) ([]byte, error)
 }
 
 func (in *Inspector) member(v *cluster.View, m hybrid.MemberInfo) inspect.MemberInfo {
-	x := inspect.MemberInfo{Name: m.Name, State: inspect.Alive, Self: m.Name == in.parts.Name, Partitions: m.Partitions,
-		Unresponsive: m.Unresponsive, SinceContact: m.SinceContact, InView: m.InView,
-		Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, IsInstance: m.IsInstance}
-	x.Zone = m.Zone
+	x := m.MemberInfo
+	x.State, x.Self = inspect.Alive, m.Name == in.parts.Name
 	if c, ok := v.Member(m.Name); ok {
 		x.Addr = c.Addr
 		x.HTTP = c.HTTP

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/hybrid/usage"
 	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
@@ -65,16 +66,8 @@ type KeyReset struct {
 	Caveats
 }
 
-// KeyImported is the response of PUT /v1/keys. See usage.Imported for the meaning of the fields.
-type KeyImported struct {
-	Expired     bool  `json:"expired"`
-	Raised      bool  `json:"raised"`
-	Short       bool  `json:"short"`
-	PlanChanged bool  `json:"plan_changed"`
-	Used        int64 `json:"used"`
-	Burst       int64 `json:"burst"`
-	Unfit       bool  `json:"quota_ignored,omitempty"`
-}
+// KeyImported is the response of PUT /v1/keys.
+type KeyImported = usage.Imported
 
 // KeysImported is the response of PUT /v1/keys/batch.
 type KeysImported struct {
