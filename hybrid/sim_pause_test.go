@@ -4,10 +4,12 @@ import (
 	"context"
 	"math"
 	"slices"
+	"testing"
 	"time"
 
 	. "github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/testkit/checker"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
 // pauseKeys pauses keys that are in use, whatever else their users do with them.
@@ -80,4 +82,14 @@ func (s *simulation) endOfPause(k *simKey, pause *operation) time.Duration {
 		}
 	}
 	return end
+}
+
+// The owner still has its lease, but its successor would never learn of the pause.
+func TestAnIsolatedOwnerAcknowledgesNoPause(t *testing.T) {
+	w := quiet(t, 3, 0, testSpec(10, 100))
+	o, _, _ := w.roles("k")
+	w.isolate(o)
+	o.takeSync("k", 50) // so that the owner finds its backup unresponsive
+	w.sleep(3 * tick)
+	expect.Is(t, "Pause", Pause(o.ctx(), o.limit, "k", time.Minute), ErrNoAnswer)
 }

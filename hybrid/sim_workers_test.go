@@ -56,6 +56,28 @@ func (s *simulation) startWorkers() {
 	}
 }
 
+// silence is one more fault for the seeds that have workers.
+const silence = "silence"
+
+// silenceAHolder freezes or isolates the node of a long job, for so long that all others drop that node.
+func (c *client) silenceAHolder() {
+	for _, p := range c.pools {
+		for _, record := range p.jobs {
+			if j := record.Tag.(*job); j.bound && j.Granted && j.Stopped == 0 && p.longest > sec && p.key.mayBeUnavailable() {
+				c.suspect = j.node
+			}
+		}
+	}
+	if len(c.alive()) == 0 {
+		return
+	}
+	if d := 7*sec + c.uniform(2*sec); c.oneIn(2) {
+		c.partition("isolation", c.victim(), d)
+	} else {
+		c.freezeNode(c.victim()[0], d)
+	}
+}
+
 // A job is a program's use of one permit. The program is either the process of a node, or a client of the HTTP API.
 type job struct {
 	checker.Job

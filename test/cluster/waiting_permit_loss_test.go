@@ -89,7 +89,9 @@ func TestAnIsolatedOwnerPromisesNoSlot(t *testing.T) {
 	t.Parallel()
 	for _, fallback := range []jatah.Fallback{jatah.FallbackDeny, jatah.FallbackWait} {
 		simulateCase(t, fmt.Sprint(fallback), func(t *testing.T) {
-			f := startJobPeers(t, 3, oneJob(fallback))
+			limit := oneJob(fallback)
+			limit.Max = 20 // the calls that time out keep their slots for a while
+			f := startJobPeers(t, 3, limit)
 			key := f.keyOf(1)
 			f.Isolate(1)
 			for range 10 {

@@ -244,26 +244,32 @@ func TestManyWaitersSendLessThanAFewPollers(t *testing.T) {
 }
 
 func TestACallerThatGivesUpDelaysNobody(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		f := startJobPeers(t, 3, jobsAtOnce(1))
-		key := f.keyOf(1)
-		held, _ := f.at(1).Acquire(t.Context(), key, 0)
-		began := time.Now()
-		time.AfterFunc(450*time.Millisecond, func() { expect.Is(t, "Release", held.Release(t.Context()), nil) })
-		var first sync.WaitGroup
-		first.Go(func() {
-			ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
-			defer cancel()
-			p, d := f.at(2).AcquireWait(ctx, key, 0)
-			expect.Is(t, "the first caller", d.Err, context.DeadlineExceeded)
-			expect.Equal(t, "its result", []any{p == nil, d.OK, time.Since(began)}, []any{true, false, 400 * time.Millisecond})
+	t.Parallel()
+	for name, patience := range map[string]time.Duration{
+		"while it sleeps": 400 * time.Millisecond, "before its request has arrived": 2 * time.Millisecond,
+	} {
+		simulateCase(t, name, func(t *testing.T) {
+			f := startJobPeers(t, 3, jobsAtOnce(1))
+			key := f.keyOf(1)
+			held, _ := f.at(1).Acquire(t.Context(), key, 0)
+			began := time.Now()
+			time.AfterFunc(450*time.Millisecond, func() { expect.Is(t, "Release", held.Release(t.Context()), nil) })
+			time.AfterFunc(time.Millisecond, f.DelayTo(1, []int{2}, 4*time.Millisecond, 4*time.Millisecond))
+			var first sync.WaitGroup
+			first.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), patience)
+				defer cancel()
+				p, d := f.at(2).AcquireWait(ctx, key, 0)
+				expect.Is(t, "the first caller", d.Err, context.DeadlineExceeded)
+				expect.Equal(t, "its result", []any{p == nil, d.OK, time.Since(began)}, []any{true, false, patience})
+			})
+			time.Sleep(100 * time.Millisecond)
+			_, d := f.at(3).AcquireWait(t.Context(), key, time.Second)
+			limittest.WantOK(t, "the next caller", d)
+			expect.InRange(t, "its wait", time.Since(began), 450*time.Millisecond, 460*time.Millisecond)
+			first.Wait()
 		})
-		time.Sleep(100 * time.Millisecond)
-		_, d := f.at(3).AcquireWait(t.Context(), key, time.Second)
-		limittest.WantOK(t, "the next caller", d)
-		expect.InRange(t, "its wait", time.Since(began), 450*time.Millisecond, 460*time.Millisecond)
-		first.Wait()
-	})
+	}
 }
 
 func TestAcquireDoesNotOvertakeWaiters(t *testing.T) {
@@ -294,12 +300,20 @@ func TestWaitersOutlastTheCrashOfTheOwner(t *testing.T) {
 	} {
 		simulateCase(t, name, func(t *testing.T) {
 			f := startJobPeers(t, 4, jobsAtOnce(2))
-			log := f.work(f.keyOf(1), 150*time.Millisecond, 2, 3, 4, 2, 3, 4)
+			key := f.keyOf(1)
+			before := f.work(key, 150*time.Millisecond, 2, 3, 4, 2, 3, 4)
+			idleKey := key + "'"
+			for ownerOf(f.Cluster, "jobs", idleKey) != 1 {
+				idleKey += "'"
+			}
 			time.Sleep(time.Second)
 			crash(f.Cluster, 1)
+			after := f.work(idleKey, 150*time.Millisecond, 2, 3, 4)
 			time.Sleep(10 * time.Second)
-			log.wantShares(t, 2, 0.8)
-			expect.InRange(t, "the longest time without a new job", log.gap, 0, 3*time.Second)
+			for _, log := range []*jobLog{before, after} {
+				log.wantShares(t, 2, 0.8)
+				expect.InRange(t, "the longest time without a new job", log.gap, 0, 3*time.Second)
+			}
 		})
 	}
 }
