@@ -303,6 +303,7 @@ export class Transport {
       const failure = classify({ ...body, status }, headers["retry-after"], call.corrects);
       failure.message = `${address.url} responded with ${failure.message}`;
       if (failure instanceof InvalidError) throw failure;
+      if (!isSignOfLife(status, body)) failure.cause = { status }; // no node works there, as after a failed connection
       return failure;
     }
     if (!leave) address.failedAt = -Infinity;
