@@ -64,6 +64,8 @@ type usage struct {
 	Permits     bool    // Used counts permits
 	Share       float64 // of this node, in mode split
 	MayLack     float64 `json:"may_lack"` // the estimate of an open reservation
+
+	RefillPerDay []float64 `json:"refill_per_day"` // of a bucket: the least and the most
 }
 
 // fixture is a copy of one directory of testdata, in virtual time just after its files were written.
@@ -248,6 +250,29 @@ func TestEveryEarlierFileOpensWhole(t *testing.T) {
 					original, _ := os.ReadFile(filepath.Join("testdata", e.Name(), "state/n1/n1.state"))
 					expect.Equal(f, "the copy for a rollback is the original", len(kept) > 0 && bytes.Equal(kept, original), true)
 				}
+			})
+		})
+	}
+}
+
+// In these fixtures, a raise over a contract ends just after the stop. Their rates are so slow that only a long stop
+// shows at which of the two the key has refilled.
+func TestBucketsRefillAtTheirOwnRateDuringAStop(t *testing.T) {
+	scale.SkipUnderRace(t)
+	const days = 365
+	for _, name := range scale.Rows(1, "v5-e966ea03", "v5-e966ea03-cluster", "v5-01210f00", "v5-01210f00-cluster",
+		"v5-e2ed35ad", "v5-e2ed35ad-cluster") {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, name, func(f *fixture) {
+				time.Sleep(days * 24 * time.Hour)
+				f.run(f.want.Nodes, func(nodes []*jatah.Node) {
+					for _, u := range f.want.Usage {
+						if r := u.RefillPerDay; r != nil {
+							u.Used, u.MayLack = max(0, u.Used-days*r[0]), u.MayLack+days*(r[1]-r[0])
+							f.wantUsage(nodes[0], u)
+						}
+					}
+				})
 			})
 		})
 	}
