@@ -317,3 +317,20 @@ func TestWaitersOutlastTheCrashOfTheOwner(t *testing.T) {
 		})
 	}
 }
+
+func TestAWaiterKeepsItsTurnWhenTheOwnerLeaves(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		f := startJobPeers(t, 4, jobsAtOnce(1))
+		key := f.keyOf(1)
+		held, _ := f.at(2).Acquire(t.Context(), key, 0)
+		var waiter sync.WaitGroup
+		waiter.Go(func() { f.at(3).AcquireWait(t.Context(), key, time.Minute) })
+		time.Sleep(10 * time.Millisecond)
+		waiter.Go(func() { f.Stop(1) })
+		time.Sleep(700 * time.Millisecond) // the waiter would ask by itself after a second
+		must(t, held.Release(t.Context()))
+		_, d := f.at(2).Acquire(t.Context(), key, time.Second)
+		limittest.WantDenied(t, "a later caller", d, 0)
+		waiter.Wait()
+	})
+}
