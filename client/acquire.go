@@ -6,21 +6,15 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/tidwall/gjson"
+
 	"github.com/jatah-io/jatah/internal/lib/errtext"
-	"github.com/jatah-io/jatah/internal/lib/web"
 )
 
 // maxPermitWait bounds the wait of one request, and so the time that a frozen node can cost.
 const maxPermitWait = 10 * time.Second
 
 var errExpiredOnItsWay = errtext.Errorf("%w: it expired before the response arrived; ask for a longer ttl", ErrPermit)
-
-// permitResponse has the fields that a permit adds to a decision.
-type permitResponse struct {
-	Permit    string
-	ExpiresIn web.Millis `json:"expires_in_ms"`
-	Waited    web.Millis `json:"waited_ms"`
-}
 
 // Acquire takes a permit of a concurrency limit if the key has a free one. It does not wait. The Permit is nil
 // unless the Decision is OK.
@@ -109,21 +103,28 @@ func (p *Permit) await(ctx context.Context, ttl, maxWait time.Duration) (Decisio
 // accept reads the result of a request for a new permit. The lifetime counts from the request, so that Expires is
 // never too late, however late the response arrives.
 func (p *Permit) accept(a attempt) Decision {
-	d := a.decision(p.key, nil)
-	if !d.OK {
+	id, began, lifetime := "", a.sent, time.Duration(0)
+	d := a.decision(p.key, func(name string, value gjson.Result) {
+		switch name {
+		case "permit":
+			id = value.Str
+		case "waited_ms":
+			began = a.sent.Add(millis(value))
+		case "expires_in_ms":
+			lifetime = millis(value)
+		}
+	})
+	switch {
+	case !d.OK:
 		return d
-	}
-	var granted permitResponse
-	if a.resp.decode("a permit", &granted) != nil || granted.Permit == "" {
+	case id == "":
 		return Decision{Err: a.resp.unexpected("a permit")}
-	}
-	began := a.sent.Add(granted.Waited.Duration)
-	if time.Since(began) >= granted.ExpiresIn.Duration {
+	case time.Since(began) >= lifetime:
 		// If it was the request that came late, the node still holds the permit. After an error, the permit expires.
-		go func() { _ = p.limiter.Permit(p.key, granted.Permit).release(context.Background()) }()
+		go func() { _ = p.limiter.Permit(p.key, id).release(context.Background()) }()
 		return Decision{Err: errExpiredOnItsWay}
 	}
-	p.id.Store(&granted.Permit)
-	p.confirm(began, granted.ExpiresIn.Duration)
+	p.id.Store(&id)
+	p.confirm(began, lifetime)
 	return d
 }
