@@ -20,6 +20,15 @@ def readable(sock: socket.socket, seconds: float) -> bool:
     return bool(poll.poll(seconds * 1000))
 
 
+def start_tls(context: ssl.SSLContext, sock: socket.socket, host: str) -> ssl.SSLSocket:
+    """With `gunicorn --preload`, the context may be older than gevent's patches, which break its wrap_socket."""
+    predates_gevent = type(context).__module__ == "ssl" and ssl.SSLSocket.__module__ == "gevent.ssl"
+    if not predates_gevent:
+        return context.wrap_socket(sock, server_hostname=host)
+    secure: ssl.SSLSocket = cast(Any, ssl.SSLSocket)(sock, server_hostname=host, _context=context)  # as gevent's does
+    return secure
+
+
 def hang_up(sock: socket.socket) -> None:
     """Close the sending direction. That needs a plain copy of the socket, because TLS would close both."""
     with suppress(OSError), socket.fromfd(sock.fileno(), sock.family, sock.type) as plain:

@@ -9,7 +9,7 @@ from typing import Any, cast
 
 from ._clock import Clock
 from ._cluster import IDLE, MAX_UNBATCHED, Cluster, Failure, Lookup, Node, Request, Response, Steps
-from ._connection import Connection, readable
+from ._connection import Connection, readable, start_tls
 from ._failures import out_of_descriptors, rejects_tls
 from ._lookup import resolve
 from ._streams import OFFER, Streams
@@ -165,7 +165,7 @@ class Transport:
             sock.connect((request.ip, node.port))
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if node.secure:
-                sock = self._cluster.tls().wrap_socket(sock, server_hostname=node.host)
+                sock = start_tls(self._cluster.tls(), sock, node.host)
         except BaseException:
             sock.close()
             raise

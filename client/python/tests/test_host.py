@@ -3,8 +3,10 @@
 import asyncio
 import os
 import socket
+import ssl
 import subprocess
 import sys
+import tempfile
 import textwrap
 import threading
 import time
@@ -89,6 +91,26 @@ class HostTest(ScriptTest):
             assert all(take.get() for take in takes)
         """)
         self.assertLess(len(node.calls), 100)
+
+    def test_gevent_patches_after_the_tls_context_exists(self):
+        pem = self.enterContext(tempfile.TemporaryDirectory()) + "/node.pem"
+        request = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=node -addext subjectAltName=IP:127.0.0.1"
+        subprocess.run([*request.split(), "-keyout", pem, "-out", pem], check=True, capture_output=True)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(pem)
+        node = FakeNode(self)
+        node.get_request = lambda: (context.wrap_socket(node.socket.accept()[0], server_side=True), ("127.0.0.1", 0))
+        self.script(node, f"""
+            import ssl, unittest, warnings, jatah
+            trusting, other = ssl.create_default_context(cafile={pem!r}), ssl.create_default_context()
+            import gevent.monkey
+            with warnings.catch_warnings(action="ignore"):  # about the early import of ssl
+                gevent.monkey.patch_all()
+            assert jatah.Client(ADDRESS, tls=trusting, timeout=30).take("api", "ada")
+            for address, tls in (ADDRESS, other), (ADDRESS.replace("127.0.0.1", "localhost"), trusting):
+                with unittest.TestCase().assertRaisesRegex(jatah.UnavailableError, "CERTIFICATE_VERIFY_FAILED"):
+                    jatah.Client(address, tls=tls, timeout=30).take("api", "ada")
+        """)
 
     def test_blocked_gevent_hub_is_no_timeout(self):
         self.script(FakeNode(self), """
