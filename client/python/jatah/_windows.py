@@ -27,9 +27,12 @@ class Window:
         self.log_size = min(amount, self.ceiling)
         self.log = f"{self.log_size}/{seconds}s,algorithm=sliding_log,mode=strict"
 
-    def cost(self, cost: int) -> int:
+    def cost(self, cost: float) -> int:
         """A visitor may choose the cost, such as the size of an upload. A huge one must be denied, and not rejected."""
-        return integer(min(cost, self.ceiling + 1), "cost")
+        cost = min(cost, self.ceiling + 1)
+        if isinstance(cost, float) and cost.is_integer():  # Redis accepts 2.0 too
+            cost = int(cost)
+        return integer(cost, "cost")
 
     def refunds(self) -> list[tuple[str, int]]:
         """Return the limits and costs that clear a key. `limits` does not say which strategy it has used."""
