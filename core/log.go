@@ -28,7 +28,7 @@ func (n *Node) logStart() {
 func (n *Node) logWait() {
 	began := time.Now()
 	for pause := 3 * time.Second; ; pause = min(2*pause, time.Minute) {
-		chans.Sleep(n.done, pause)
+		chans.Sleep(n.Done(), pause)
 		err := n.Ready()
 		if err == nil || n.Err() != nil || n.parts.Leaving.Load() {
 			return
@@ -41,7 +41,7 @@ func (n *Node) logWait() {
 // logJoin follows a peer that has started without a cluster. The service looks healthy meanwhile, although this peer
 // counts by itself, so logJoin repeats a warning every minute until the peer has joined.
 func (n *Node) logJoin() {
-	for !n.parts.AwaitJoin(n.done, time.After(time.Minute)) {
+	for !n.parts.AwaitJoin(n.Done(), time.After(time.Minute)) {
 		if n.parts.Leaving.Load() {
 			return
 		}

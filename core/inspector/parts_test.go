@@ -17,7 +17,7 @@ import (
 // cannot start a whole node, because that would be an import cycle.
 func standalone(t *testing.T) *parts.Parts {
 	p := &parts.Parts{Name: "n1", Logger: slog.New(slog.DiscardHandler), Started: time.Now(),
-		WaitEnded: make(chan struct{})}
+		WaitEnded: make(chan struct{}), Life: t.Context()}
 	close(p.WaitEnded) // as for any standalone node
 	p.Topics = fanout.New("n1", p.Leaving.Load)
 	p.Engine = hybrid.New(hybrid.Config{Node: "n1", Chain: takeall.Chain})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/lib/wire"
 	"github.com/jatah-io/jatah/internal/nodeerr"
@@ -37,10 +38,10 @@ func (p *Parts) ServeBackups() {
 	})
 }
 
-// awaitBackups returns when no partition of the cluster is under-replicated, or after maxBackupWait, or when done is
-// closed. It also returns in an outage, because this node may then be the only one that still serves.
-func (p *Parts) awaitBackups(done <-chan struct{}) {
-	ctx, cancel := context.WithTimeout(context.Background(), maxBackupWait)
+// awaitBackups returns when no partition of the cluster is under-replicated, or after maxBackupWait, or when the node
+// ends. It also returns in an outage, because this node may then be the only one that still serves.
+func (p *Parts) awaitBackups() {
+	ctx, cancel := context.WithTimeout(p.Life, maxBackupWait)
 	defer cancel()
 	confirmed := map[string]uint64{}
 	for ctx.Err() == nil && p.Engine.HadLease(outageAfter) {
@@ -51,14 +52,11 @@ func (p *Parts) awaitBackups(done <-chan struct{}) {
 		if ctx.Err() == nil { // a request that the deadline has interrupted says nothing about the member
 			p.backupWait.Store(&err)
 		}
-		select {
-		case <-time.After(backupPoll):
-		case <-ctx.Done():
-		case <-done:
-			return
-		}
+		chans.Sleep(ctx.Done(), backupPoll)
 	}
-	p.Logger.Warn("ready without complete backups", "reason", errtext.Message(p.whyNotReplicated()))
+	if p.Err() == nil {
+		p.Logger.Warn("ready without complete backups", "reason", errtext.Message(p.whyNotReplicated()))
+	}
 }
 
 // whyNotReplicated says what awaitBackups is waiting for.

@@ -3,6 +3,7 @@
 package parts
 
 import (
+	"context"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -50,8 +51,11 @@ type Parts struct {
 	WaitEnded  chan struct{}
 	backupWait atomic.Pointer[error] // why the backups are not complete yet; nil before the first check
 
-	Leaving atomic.Bool           // set when the node begins to close
-	cause   atomic.Pointer[error] // the result of Err
+	Leaving atomic.Bool // set when the node begins to close
+
+	// Life is canceled when the node has ended. Its cause is that of the first call of End.
+	Life context.Context
+	End  context.CancelCauseFunc
 }
 
 // Reloads holds the counters of hybrid.ReloadStats. A node may have several reloaders, which share them.
@@ -83,13 +87,5 @@ func (p *Parts) Parents() map[string]bool {
 	return parents
 }
 
-// End records why the node has ended. Only the first call counts, and it returns true.
-func (p *Parts) End(cause error) (first bool) { return p.cause.CompareAndSwap(nil, &cause) }
-
 // Err returns why the node has ended, or nil while it runs.
-func (p *Parts) Err() error {
-	if cause := p.cause.Load(); cause != nil {
-		return *cause
-	}
-	return nil
-}
+func (p *Parts) Err() error { return context.Cause(p.Life) }

@@ -54,12 +54,12 @@ func (p *Parts) AwaitJoin(done <-chan struct{}, timeout <-chan time.Time) (joine
 }
 
 // AwaitReady closes n.WaitEnded when the node has joined its cluster and the backups are complete. If the node has not
-// joined when joinTimeout fires, it becomes ready without a cluster. AwaitReady also returns when done is closed.
-func (p *Parts) AwaitReady(done <-chan struct{}, joinTimeout <-chan time.Time) {
-	if p.AwaitJoin(done, joinTimeout) && p.isStatefulMember() {
-		p.awaitBackups(done)
+// joined when joinTimeout fires, it becomes ready without a cluster. AwaitReady also returns when the node ends.
+func (p *Parts) AwaitReady(joinTimeout <-chan time.Time) {
+	if p.AwaitJoin(p.Life.Done(), joinTimeout) && p.isStatefulMember() {
+		p.awaitBackups()
 	}
-	if !chans.Closed(done) {
+	if p.Err() == nil {
 		close(p.WaitEnded)
 	}
 }

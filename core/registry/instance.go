@@ -65,7 +65,7 @@ func (r *Registry) followServers() {
 				s.advanceOutvoted()
 			}
 		case <-r.parts.Cluster.Updates():
-		case <-r.done:
+		case <-r.parts.Life.Done():
 			return
 		}
 		if !slices.Equal(s.proposals(), s.offer.Proposed) {

@@ -193,7 +193,7 @@ func (r *Registry) announce(ctx context.Context, limit string, names []string) {
 func (r *Registry) expireEntries() {
 	for {
 		next := time.Now().Truncate(replicated.ExpireInterval).Add(replicated.ExpireInterval)
-		if !chans.Sleep(r.done, time.Until(next)) {
+		if !chans.Sleep(r.parts.Life.Done(), time.Until(next)) {
 			return
 		}
 		r.Exclusively(func() { r.syncRegister(slices.Concat(r.register.Expire(), r.parts.Overrides.Ended(next))...) })

@@ -36,7 +36,7 @@ func (r *Registry) followInstances() {
 			poll.Reset(r.parts.Grid.Nearest(pollInterval))
 			ticked = true
 		case <-r.parts.Cluster.Updates():
-		case <-r.done:
+		case <-r.parts.Life.Done():
 			return
 		}
 		instances := offers.decode(r.parts.Cluster.Instances())
