@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/core/audit"
+	"github.com/jatah-io/jatah/core/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/lib/wire"
 	"github.com/jatah-io/jatah/internal/nodeerr"
@@ -61,12 +62,9 @@ func (n *Node) forgetAtServer(ctx context.Context, name string) error {
 		if m.IsInstance {
 			continue
 		}
-		attempt, cancel := context.WithTimeout(ctx, forgetTimeout)
-		encoded, err := n.parts.Topics.Call(attempt, m.Name, forgetTopic, request)
-		cancel()
-		var response forgetResponse
+		response, err := fanout.Ask[forgetResponse](ctx, n.parts.Topics, m.Name, forgetTopic, request, forgetTimeout)
 		switch {
-		case err != nil, wire.Unmarshal(encoded, &response) != nil:
+		case err != nil:
 			continue
 		case response.Alive:
 			return errAlive(name)

@@ -206,6 +206,19 @@ func (ts *Topics) Call(ctx context.Context, node, topic string, request []byte) 
 	return decodeResponse(topic, b)
 }
 
+// Ask is [Topics.Call] with a timeout, for a response that is a struct in the encoding of package wire.
+func Ask[A any](
+	ctx context.Context, ts *Topics, node, topic string, request []byte, timeout time.Duration,
+) (a A, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	b, err := ts.Call(ctx, node, topic, request)
+	if err == nil {
+		err = wire.Unmarshal(b, &a)
+	}
+	return a, err
+}
+
 // callSelf serves a request locally. Like a remote call, it returns as soon as ctx is done.
 func (ts *Topics) callSelf(ctx context.Context, topic string, request []byte) ([]byte, error) {
 	if ts.leaving() {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/jatah-io/jatah/core/fanout"
 	"github.com/jatah-io/jatah/internal/lib/chans"
 	"github.com/jatah-io/jatah/internal/lib/errtext"
 	"github.com/jatah-io/jatah/internal/lib/wire"
@@ -83,7 +84,7 @@ func (p *Parts) checkBackups(ctx context.Context, confirmed map[string]uint64) e
 		if confirmed[member] == own.Epoch {
 			continue
 		}
-		status, err := p.fetchBackups(ctx, member)
+		status, err := fanout.Ask[backupStatus](ctx, p.Topics, member, backupsTopic, nil, backupTimeout)
 		switch {
 		case err != nil:
 			return fmt.Errorf("%s does not respond", member)
@@ -95,14 +96,4 @@ func (p *Parts) checkBackups(ctx context.Context, confirmed map[string]uint64) e
 		confirmed[member] = own.Epoch
 	}
 	return nil
-}
-
-func (p *Parts) fetchBackups(ctx context.Context, member string) (status backupStatus, err error) {
-	ctx, cancel := context.WithTimeout(ctx, backupTimeout)
-	defer cancel()
-	answer, err := p.Topics.Call(ctx, member, backupsTopic, nil)
-	if err == nil {
-		err = wire.Unmarshal(answer, &status)
-	}
-	return status, err
 }

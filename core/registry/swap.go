@@ -61,13 +61,7 @@ func (r *Registry) CompareAndPublish(ctx context.Context, name string, old, next
 		return nodeerr.Explain(hybrid.ErrNoAnswer, "a conditional change needs a leader, and this node knows "+
 			"of no leader")
 	}
-	ctx, cancel := context.WithTimeout(ctx, swapTimeout)
-	defer cancel()
-	var a swapResponse
-	response, err := r.parts.Topics.Call(ctx, leader, swapTopic, request)
-	if err == nil {
-		err = wire.Unmarshal(response, &a)
-	}
+	a, err := fanout.Ask[swapResponse](ctx, r.parts.Topics, leader, swapTopic, request, swapTimeout)
 	switch {
 	case err != nil:
 		return nodeerr.Explain(hybrid.ErrNoAnswer, "the leader %s has not confirmed the change: %w", leader, err)
