@@ -46,7 +46,7 @@ func (in *Inspector) Doctor(ctx context.Context) (inspect.Diagnosis, error) {
 		w.info = in.Info()
 	}
 	if in.parts.Cluster != nil && !in.parts.IsInstance {
-		w.missingSeeds, w.scaledDown = in.parts.Cluster.MissingSeeds(), in.scaleDown.happened()
+		w.missingSeeds, w.scaledDown = in.parts.Cluster.MissingSeeds(), in.scaledDown.Load()
 	}
 	for _, l := range in.parts.Engine.Limits.InlineHandles() {
 		w.specs = append(w.specs, l.Spec())

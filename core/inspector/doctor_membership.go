@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/display"
 	"github.com/jatah-io/jatah/internal/lib/roundtrip"
@@ -35,6 +36,17 @@ func (in *Inspector) membershipStatus() *membershipStatus {
 		Leased: s.Leased, Lapses: s.LeaseLapses, Uptime: time.Since(in.parts.Started),
 		Farthest: info.Farthest, FarthestMember: info.FarthestMember, WAN: info.WAN, Tick: in.parts.SyncInterval,
 		UnderReplicated: in.parts.Engine.UnderReplicated(), Loss: in.parts.Engine.Loss()}
+}
+
+// noteScaleDown records whether the other stateful members have all left gracefully. Being alone is then no fault.
+func (in *Inspector) noteScaleDown(v *cluster.View) {
+	// A view lists a member that has left only for some minutes, so a view without others changes nothing.
+	isOther := func(m cluster.Member) bool { return m.Name != v.Self && !m.IsInstance }
+	if slices.ContainsFunc(v.Members, isOther) {
+		in.scaledDown.Store(false)
+	} else if len(v.Lost) > 0 {
+		in.scaledDown.Store(!slices.ContainsFunc(v.Lost, func(l cluster.Lost) bool { return !l.Left }))
+	}
 }
 
 // checkSize checks the size of this node's membership view.

@@ -129,9 +129,6 @@ func TestMembersComeAndGo(t *testing.T) {
 	x.expect("a goodbye comes late", "joined n4", "joined n5", "failed n4!", "left n4")
 	x.view("n1")
 	x.expect("one is forgotten before this node saw it fail", "forgotten n5")
-	x.seq--
-	x.view("n1", "n9")
-	x.expect("a view that was overtaken")
 	x.view("n1", "a", "b", "c", "d", "e", "f", "g", "h", "i", "j")
 	if e := x.log.after(x.seen); len(e) != 1 || !expect.InOrder(e[0].Text, "10 ... a, b, c, d, e, f, g, h and 2 more") {
 		t.Errorf("many at once: %+v", e)

@@ -37,11 +37,10 @@ type watcher struct {
 	end    sync.Once
 
 	mu          sync.Mutex
-	seq         uint64 // of the view seen last
-	alive       map[string]cluster.Incarnation
-	lost        map[string]bool      // by name; true: the member has left gracefully
-	unreachable map[string]time.Time // since when each member has been failed or unresponsive
-	partitioned bool                 // a partition was suspected, and is not over
+	alive       map[string]cluster.Incarnation // nil before the first view
+	lost        map[string]bool                // by name; true: the member has left gracefully
+	unreachable map[string]time.Time           // since when each member has been failed or unresponsive
+	partitioned bool                           // a partition was suspected, and is not over
 	outages     *outageLog
 	pending     []memberLine    // oldest first; bounded, because a node may be without a leader for long
 	heldCounts  map[string]bool // by member: it owned keys when it was last seen in the membership view
@@ -51,14 +50,13 @@ type watcher struct {
 	loss         inspect.Loss  // at the last poll
 	loggedUntil  clock.Instant // earlier losses are not logged
 	ready        bool
-	suspected    map[string]bool // unresponsive at the last poll, perhaps only because of a lost packet
 	unresponsive map[string]bool
 }
 
 func newWatcher(events *eventLog, logger *slog.Logger, self string, health func() hybrid.Health) *watcher {
 	return &watcher{events: events, logger: logger, self: self, health: health, done: make(chan struct{}),
 		outages: newOutageLog(logger), heldCounts: map[string]bool{},
-		unreachable: map[string]time.Time{}, suspected: map[string]bool{}, unresponsive: map[string]bool{}}
+		unreachable: map[string]time.Time{}, unresponsive: map[string]bool{}}
 }
 
 func (w *watcher) stop() {
@@ -91,9 +89,6 @@ func (w *watcher) run(p *parts.Parts) {
 func (w *watcher) view(v *cluster.View, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if v.Seq <= w.seq {
-		return // views may arrive out of order
-	}
 	alive := make(map[string]cluster.Incarnation, len(v.Members))
 	lost := make(map[string]bool, len(v.Lost))
 	for _, m := range v.Members {
@@ -109,7 +104,6 @@ func (w *watcher) view(v *cluster.View, now time.Time) {
 		_, isLost := lost[name]
 		return alive[name] == 0 && !isLost
 	})
-	w.seq = v.Seq
 	w.alive = alive
 	w.lost = lost
 	if len(w.pending) > 0 { // most views only change the instances
@@ -174,7 +168,7 @@ func (w *watcher) compare(alive map[string]cluster.Incarnation, lost map[string]
 	for _, c := range []change{joined, cameBack, left, failed, forgotten} {
 		w.noteMembers(c.kind, all[c], c.text, c == failed)
 		for _, name := range all[c] {
-			if w.seq > 0 { // the members of the first view were there before this node
+			if w.alive != nil { // the members of the first view were there before this node
 				w.pending = appendNewest(w.pending, memberLine{c, name, len(alive), now}, maxEvents)
 			}
 			w.outages.drop(name)
@@ -252,7 +246,7 @@ func (w *watcher) poll(s hybrid.Health, ready bool, now time.Time) {
 		w.events.note(inspect.Event{Kind: inspect.EventHandoff, Warn: true,
 			Text: "the handoff of " + display.Plural(lost, "partition") + " is a minute late"})
 	}
-	w.noteUnresponsive(s.Unresponsive, paused, now)
+	w.noteUnresponsive(before.Unresponsive, s.Unresponsive, paused, now)
 	w.logOutages(&s, paused, now)
 	w.logSuspensions(before.Suspended, s.Suspended)
 }
@@ -332,15 +326,14 @@ func (w *watcher) noteLease(before, s *hybrid.Health) {
 	}
 }
 
-// noteUnresponsive notes the members that have become unresponsive, or have recovered.
-func (w *watcher) noteUnresponsive(unresponsive []string, paused bool, now time.Time) {
-	suspected := make(map[string]bool, len(unresponsive))
+// noteUnresponsive notes the members that have become unresponsive, or have recovered. A member must be suspected,
+// which means unresponsive at the previous poll too, because one poll may only have seen a lost packet.
+func (w *watcher) noteUnresponsive(suspected, unresponsive []string, paused bool, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var lost, recovered []string
 	for _, name := range unresponsive {
-		suspected[name] = true
-		if w.suspected[name] && !w.unresponsive[name] && !paused { // a paused node could not receive anything
+		if slices.Contains(suspected, name) && !w.unresponsive[name] && !paused { // a paused node could not receive anything
 			w.unresponsive[name] = true
 			lost = append(lost, name)
 			if _, already := w.unreachable[name]; !already {
@@ -348,8 +341,8 @@ func (w *watcher) noteUnresponsive(unresponsive []string, paused bool, now time.
 			}
 		}
 	}
-	for name := range maps.Clone(w.unresponsive) {
-		if suspected[name] {
+	for name := range w.unresponsive {
+		if slices.Contains(unresponsive, name) {
 			continue
 		}
 		delete(w.unresponsive, name)
@@ -358,7 +351,6 @@ func (w *watcher) noteUnresponsive(unresponsive []string, paused bool, now time.
 			recovered = append(recovered, name)
 		}
 	}
-	w.suspected = suspected
 	w.noteMembers(inspect.EventUnresponsive, lost, "is unresponsive", true)
 	w.noteMembers(inspect.EventResponsive, recovered, "is responsive again", false)
 	w.notePartition(now)

@@ -270,7 +270,6 @@ type lostHistory struct {
 // a leaving member notifies only those. The zero value is ready, and is safe for concurrent use.
 type departures struct {
 	mu        sync.Mutex
-	seq       uint64                    // of the view seen last
 	alive     map[string]cluster.Member // by name
 	handedOff map[uint64]bool           // the processes in alive whose history is safe
 	lost      []lostHistory             // the latest first
@@ -284,9 +283,6 @@ type departures struct {
 func (d *departures) view(v *cluster.View, now clock.Instant) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if v.Seq <= d.seq {
-		return // views may arrive out of order
-	}
 	alive := make(map[string]cluster.Member, len(v.Members))
 	for _, m := range v.Members {
 		alive[m.Name] = m
@@ -300,7 +296,7 @@ func (d *departures) view(v *cluster.View, now clock.Instant) {
 		}
 		delete(d.handedOff, m.Process())
 	}
-	d.seq, d.alive = v.Seq, alive
+	d.alive = alive
 	d.trim()
 }
 

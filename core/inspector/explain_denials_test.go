@@ -19,11 +19,15 @@ func TestALostHistoryIsNamedForADay(t *testing.T) {
 	}
 }
 
-func TestALateViewLosesNoHistory(t *testing.T) {
-	var d departures
-	d.view(&cluster.View{Seq: 2, Self: "n1", Members: []cluster.Member{{Name: "n2", Incarnation: 1 << 60}}}, 1)
-	d.view(&cluster.View{Seq: 1, Self: "n1"}, 2)
-	expect.Equal(t, "lost histories", len(d.lost), 0)
+func TestALateViewIsIgnored(t *testing.T) {
+	in := New(standalone(t))
+	n2 := cluster.Member{Name: "n2", Incarnation: 1 << 60}
+	in.SetView(&cluster.View{Seq: 2, Self: "n1", Members: []cluster.Member{n2}}, time.Now())
+	events := len(in.Events(0))
+	in.SetView(&cluster.View{Seq: 1, Self: "n1", Lost: []cluster.Lost{{Name: "n3", Left: true}}}, time.Now())
+	expect.Equal(t, "events", len(in.Events(0)), events)
+	expect.Equal(t, "lost histories", len(in.departures.lost), 0)
+	expect.Equal(t, "scaled down", in.scaledDown.Load(), false)
 }
 
 func TestTheLastDenialMayBeOfADryRun(t *testing.T) {

@@ -34,6 +34,9 @@ type Inspector struct {
 	listing     atomic.Pointer[listing] // the names for the next pages of the latest listing, or nil
 	dropListing *time.Timer
 
+	viewMu  sync.Mutex // serializes SetView
+	viewSeq uint64     // of the view seen last
+
 	events  eventLog
 	watcher *watcher
 	changes changeSender
@@ -41,10 +44,10 @@ type Inspector struct {
 	departures departures
 	handedOff  atomic.Bool // another member has adopted this node's history of denials
 
-	reports   Shared[healthReport]
-	scaleDown scaleDown
-	checksMu  sync.Mutex
-	checks    []func() []inspect.Finding // from AddChecks
+	reports    Shared[healthReport]
+	scaledDown atomic.Bool // this node is the only stateful member, because the others have left gracefully
+	checksMu   sync.Mutex
+	checks     []func() []inspect.Finding // from AddChecks
 }
 
 // New creates the inspector of a node, and notes the node's start. Call it before the node joins, so that it can answer
@@ -74,9 +77,15 @@ func New(p *parts.Parts) *Inspector {
 // SetView notes the members that have come and gone since the previous view, and those that have gone without handing
 // off their history of denials.
 func (in *Inspector) SetView(v *cluster.View, now time.Time) {
+	in.viewMu.Lock()
+	defer in.viewMu.Unlock()
+	if v.Seq <= in.viewSeq {
+		return // views may arrive out of order
+	}
+	in.viewSeq = v.Seq
 	in.watcher.view(v, now)
 	in.departures.view(v, in.parts.Engine.Now())
-	in.scaleDown.view(v)
+	in.noteScaleDown(v)
 }
 
 // Published implements [inspect.Node].
