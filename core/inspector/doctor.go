@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -51,24 +50,20 @@ func (in *Inspector) Doctor(ctx context.Context) (inspect.Diagnosis, error) {
 	for _, l := range in.parts.Engine.Limits.InlineHandles() {
 		w.specs = append(w.specs, l.Spec())
 	}
-	return inspect.Diagnosis{Node: in.parts.Name, Answered: w.names(), Missing: slices.Sorted(maps.Keys(w.missing)),
-		Findings: w.findings()}, nil
+	return inspect.Diagnosis{Node: in.parts.Name, Answered: w.names(), Missing: w.missing, Findings: w.findings()}, nil
 }
 
-// fetchReports returns the report of each member, or why it is missing. Absent members are in neither map.
-func (in *Inspector) fetchReports(ctx context.Context) (reports map[string]*healthReport, missing map[string]error) {
-	reports, missing = map[string]*healthReport{}, map[string]error{}
+// fetchReports returns the report of each member, and the sorted names of those that have sent none. Absent members are
+// in neither result.
+func (in *Inspector) fetchReports(ctx context.Context) (reports map[string]*healthReport, missing []string) {
+	reports = map[string]*healthReport{}
 	sent := time.Now()
-	for _, r := range in.parts.Topics.CallAllWithAbsent(ctx, doctorTopic, nil) {
-		var c *healthReport
-		if r.Err == nil {
-			c, r.Err = readReport(r.Body)
-		}
-		if r.Err == nil {
+	for _, r := range in.parts.Topics.CallAll(ctx, doctorTopic, nil) {
+		if c, err := readReport(r.Body); r.Err == nil && err == nil {
 			c.compareClock(sent, r.At)
 			reports[r.Node] = c
-		} else if !r.Absent {
-			missing[r.Node] = r.Err
+		} else {
+			missing = append(missing, r.Node)
 		}
 	}
 	return reports, missing
@@ -108,11 +103,8 @@ func (in *Inspector) handleDoctor(ctx context.Context, _ string, _ []byte) ([]by
 
 // readReport decodes a response of handleDoctor. It ignores the fields of later versions.
 func readReport(b []byte) (*healthReport, error) {
-	var c healthReport
-	if err := json.Unmarshal(b, &c); err != nil {
-		return nil, fmt.Errorf("%w: its health report cannot be read: %w", fanout.ErrBadResponse, err)
-	}
-	return &c, nil
+	c := new(healthReport)
+	return c, json.Unmarshal(b, c)
 }
 
 // reportTTL is how long a node reuses its health report. Each one probes all links, so callers must not multiply them.

@@ -25,7 +25,7 @@ type review struct {
 	debts   map[string]int64 // see peekDebts
 	unsaved string           // the changes without an expiry, unless a node may save them
 	reports map[string]*healthReport
-	missing map[string]error
+	missing []string
 
 	missingSeeds []string // of this node, if it is stateful
 	scaledDown   bool     // all other stateful members have left gracefully
@@ -114,7 +114,7 @@ func (w *review) checkMembers() {
 					"it is gone, and run: jatah forget %s.", m.Name))
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(w.missing)) {
+	for _, name := range w.missing {
 		if !w.gone(name) {
 			w.problem("members", []string{name},
 				fmt.Sprintf("%s is a member but has not responded to %s.", name, w.self),

@@ -232,18 +232,12 @@ func (in *Inspector) sharedSettings() map[string]string {
 }
 
 // digestLimit returns a hash of a jatah.Limit. Fields that are zero do not change the hash.
-func digestLimit(l any) string {
-	b, err := json.Marshal(l)
-	if err != nil { // a number that JSON has no form for
-		b = fmt.Append(nil, l)
-	}
+func digestLimit(l spec.Spec) string {
 	var fields map[string]any
-	if json.Unmarshal(b, &fields) == nil {
-		dropZero(fields)
-		if short, err := json.Marshal(fields); err == nil {
-			b = short
-		}
-	}
+	b, _ := json.Marshal(l) // none of these steps can fail for a valid limit
+	_ = json.Unmarshal(b, &fields)
+	dropZero(fields)
+	b, _ = json.Marshal(fields)
 	sum := sha256.Sum256(b)
 	return hex.EncodeToString(sum[:8])
 }

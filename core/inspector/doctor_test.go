@@ -13,7 +13,6 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/core/fanout"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/spec"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
@@ -147,13 +146,13 @@ func TestFindingsOfANode(t *testing.T) {
 		{"failed", func(w *review, _ *healthReport) { w.info.Members[1].State = inspect.Failed },
 			"members", false, "not taken over"},
 		{"missing", func(w *review, _ *healthReport) {
-			w.missing["n3"] = fanout.ErrNoResponse
+			w.missing = []string{"n3"}
 		}, "members", false, "n3 ... not responded ... n1"},
 	} {
 		w := review{self: "n1", info: inspect.Info{Ready: true, K: 2,
 			Members: []inspect.MemberInfo{{Name: "n1", State: inspect.Alive, InView: true},
 				{Name: "n2", State: inspect.Alive, InView: true}}},
-			reports: map[string]*healthReport{"n1": well(), "n2": well()}, missing: map[string]error{}}
+			reports: map[string]*healthReport{"n1": well(), "n2": well()}}
 		w.reports["n1"].Links = []link{{To: "n2", Addr: "10.0.0.2:7946", Reach: reach}}
 		w.reports["n2"].Links = []link{{To: "n1", Addr: "10.0.0.1:7946", Reach: reach}}
 		c.change(&w, w.reports["n2"])

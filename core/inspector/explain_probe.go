@@ -67,7 +67,6 @@ func (k *probe) run(ctx context.Context, x *Inspector) {
 		return
 	}
 	k.limit = l.Current()
-	k.Algorithm = string(k.limit.Algorithm)
 	k.DryRun = k.limit.DryRun
 	k.hasShares = l.HasShares(k.Key)
 	k.hasOwner = x.parts.Engine.Info().MemberCount > 1 && !k.hasShares

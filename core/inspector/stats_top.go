@@ -39,11 +39,8 @@ func (in *Inspector) Top(ctx context.Context, limit string, count int) (inspect.
 	used, denied := map[string][]topk.Summary{}, map[string][]topk.Summary{}
 	returned, isParent := map[string][]topk.Summary{}, map[string]bool{}
 	for _, r := range in.parts.Topics.CallAll(ctx, topTopic, q) {
-		var a topResponse
-		if r.Err == nil {
-			a, r.Err = readTop(r.Body, limit)
-		}
-		if r.Err != nil {
+		a, err := readTop(r.Body, limit)
+		if r.Err != nil || err != nil {
 			t.Missing = append(t.Missing, r.Node)
 			continue
 		}
