@@ -229,14 +229,8 @@ func (in *Inspector) HandOffDenials(ctx context.Context) {
 // fitRequest returns how many of the denials fit into one request.
 func fitRequest(all []hybrid.Denials) int {
 	const overhead = 84 // bytes of one entry without its texts, at most
-	bytes := overhead
-	for i, r := range all {
-		bytes += overhead + len(r.Limit) + len(r.Key) + len(r.Quota.Encode())
-		if bytes > fanout.MaxRequest {
-			return i
-		}
-	}
-	return len(all)
+	size := func(r hybrid.Denials) int { return overhead + len(r.Limit) + len(r.Key) + len(r.Quota.Encode()) }
+	return fitting(all, fanout.MaxRequest-overhead, size)
 }
 
 // adoptDenials takes in a part of a leaving member's history, or its notice. A node that is leaving too rejects a part,

@@ -290,14 +290,10 @@ func (s *clusterScan) merge() {
 
 // truncate keeps the first count keys, or fewer if they are long.
 func (s *clusterScan) truncate(count int) {
-	bytes := 0
-	for i, k := range s.Keys {
-		bytes += len(k.Name.Key)
-		if i == count || bytes > maxPageBytes {
-			s.Keys = s.Keys[:i]
-			s.Last = s.Keys[i-1].Name
-			return
-		}
+	count = min(count, fitting(s.Keys, maxPageBytes, func(k keyscan.Key) int { return len(k.Name.Key) }))
+	if count < len(s.Keys) {
+		s.Keys = s.Keys[:count]
+		s.Last = s.Keys[count-1].Name
 	}
 }
 

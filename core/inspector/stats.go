@@ -143,25 +143,25 @@ func (in *Inspector) handleUnsaved(context.Context, string, []byte) ([]byte, err
 func (in *Inspector) handleStats(context.Context, string, []byte) ([]byte, error) {
 	s := in.NodeStats()
 	s.Stats.Forward.Latency.Fine = nil // it would rarely fit into a packet
-	if limits := s.Stats.Limits; fitting(limits) < len(limits) {
+	size := func(l inspect.LimitStats) int { return len(l.Name) + limitBytes }
+	if limits := s.Stats.Limits; fitting(limits, statsBytes, size) < len(limits) {
 		slices.SortStableFunc(limits, func(a, b inspect.LimitStats) int { return cmp.Compare(Decisions(&b), Decisions(&a)) })
-		s.Stats.Limits = limits[:fitting(limits)]
+		s.Stats.Limits = limits[:fitting(limits, statsBytes, size)]
 		s.Omitted = len(limits) - len(s.Stats.Limits)
 		sortFunc(s.Stats.Limits, compareNames)
 	}
 	return wire.Marshal(&s), nil
 }
 
-// fitting returns how many of the first limits fit into a response.
-func fitting(limits []inspect.LimitStats) int {
-	size := 0
-	for i := range limits {
-		size += len(limits[i].Name) + limitBytes
-		if size > statsBytes {
+// fitting returns how many of the first items fit into room bytes.
+func fitting[T any](items []T, room int, size func(T) int) int {
+	for i, item := range items {
+		room -= size(item)
+		if room < 0 {
 			return i
 		}
 	}
-	return len(limits)
+	return len(items)
 }
 
 // Decisions returns the total of a limit's decisions.
