@@ -3,7 +3,6 @@ package inspector
 import (
 	"context"
 	"fmt"
-	"iter"
 	"slices"
 	"strings"
 
@@ -21,12 +20,12 @@ const widthsTopic = "jatah.widths"
 // lookupWorkers is how many lookups for a list wait for other nodes at a time. A list may have thousands of entries.
 const lookupWorkers = 64
 
-// UnmatchedBlocks yields the index and a [*spec.OverrideError] for each block that can match no key of the rules that
-// use a limit, and for each new override of a credential that the rules hash. It asks the other nodes, because an
-// operator calls a server, and the rules may be those of its instances. A key that is in use is accepted in any case,
-// since callers can use a limit beside its rules. So is that of a Plain override, which vouches for a key that is idle,
-// as all keys are during a restore.
-func (in *Inspector) UnmatchedBlocks(ctx context.Context, limit string, all []spec.Override) iter.Seq2[int, error] {
+// UnmatchedBlocks returns an error or nil for each override. The error is a [*spec.OverrideError], for a block that can
+// match no key of the rules that use a limit, and for a new override of a credential that the rules hash. It asks the
+// other nodes, because an operator calls a server, and the rules may be those of its instances. A key that is in use is
+// accepted in any case, since callers can use a limit beside its rules. So is that of a Plain override, which vouches
+// for a key that is idle, as all keys are during a restore.
+func (in *Inspector) UnmatchedBlocks(ctx context.Context, limit string, all []spec.Override) []error {
 	if len(all) == 1 {
 		return in.unmatched(ctx, limit, all, in.seenUnder(ctx, limit))
 	}
@@ -35,7 +34,7 @@ func (in *Inspector) UnmatchedBlocks(ctx context.Context, limit string, all []sp
 
 // UnmatchedRows is [Inspector.UnmatchedBlocks] for the rows of an import. They are many, so it asks only the owner of
 // a key whether the key is in use.
-func (in *Inspector) UnmatchedRows(ctx context.Context, limit string, all []spec.Override) iter.Seq2[int, error] {
+func (in *Inspector) UnmatchedRows(ctx context.Context, limit string, all []spec.Override) []error {
 	return in.unmatched(ctx, limit, all, func(o spec.Override) bool { return in.hasRecord(ctx, limit, o.Key) })
 }
 
@@ -53,35 +52,29 @@ func (in *Inspector) hasRecord(ctx context.Context, limit, key string) bool {
 
 func (in *Inspector) unmatched(
 	ctx context.Context, limit string, all []spec.Override, inUse func(spec.Override) bool,
-) iter.Seq2[int, error] {
-	return func(yield func(int, error) bool) {
-		rules := in.parts.KeyForms.Of(limit)
-		missesAddress := func(o spec.Override) bool {
-			blocksAddress := o.Block && cidr.Parse(o.Key).IsValid()
-			return !o.Plain && blocksAddress && (!rules.HasWidths || whyUnmatched(rules.Widths, o.Key) != "")
-		}
-		if !slices.ContainsFunc(all, func(o spec.Override) bool { return missesAddress(o) || in.mayBeCredential(limit, o) }) {
-			return // the rules of other nodes can only add keys
-		}
-		rules = in.collectWidths(ctx, limit)
-		reasons := make([]string, len(all))
-		parallel.All(lookupWorkers, len(all), func(i int) {
-			switch o := all[i]; {
-			case rules.HasWidths && missesAddress(o) && !in.hasRecord(ctx, limit, o.Key):
-				reasons[i] = fmt.Sprintf("a block of %s cannot match, because the rules of %q %s",
-					o.Key, limit, whyUnmatched(rules.Widths, o.Key))
-			case rules.Hashed && in.mayBeCredential(limit, o) && hashedForm(o, rules, inUse) != "": // so do not repeat the key
-				reasons[i] = fmt.Sprintf("this key cannot match, because the rules of %q hash their keys; "+
-					"give its SHA-256 digest in hexadecimal, or add --hash to `jatah block` or `jatah override`; "+
-					"if your own calls use this key unhashed, add --plain there, or set the column or field plain to true", limit)
-			}
-		})
-		for i, reason := range reasons {
-			if reason != "" && !yield(i, spec.BadOverrideKey(reason)) {
-				return
-			}
-		}
+) []error {
+	errs := make([]error, len(all))
+	rules := in.parts.KeyForms.Of(limit)
+	missesAddress := func(o spec.Override) bool {
+		blocksAddress := o.Block && cidr.Parse(o.Key).IsValid()
+		return !o.Plain && blocksAddress && (!rules.HasWidths || whyUnmatched(rules.Widths, o.Key) != "")
 	}
+	if !slices.ContainsFunc(all, func(o spec.Override) bool { return missesAddress(o) || in.mayBeCredential(limit, o) }) {
+		return errs // the rules of other nodes can only add keys
+	}
+	rules = in.collectWidths(ctx, limit)
+	parallel.All(lookupWorkers, len(all), func(i int) {
+		switch o := all[i]; {
+		case rules.HasWidths && missesAddress(o) && !in.hasRecord(ctx, limit, o.Key):
+			errs[i] = spec.BadOverrideKey("a block of %s cannot match, because the rules of %q %s",
+				o.Key, limit, whyUnmatched(rules.Widths, o.Key))
+		case rules.Hashed && in.mayBeCredential(limit, o) && hashedForm(o, rules, inUse) != "": // so do not repeat the key
+			errs[i] = spec.BadOverrideKey("this key cannot match, because the rules of %q hash their keys; "+
+				"give its SHA-256 digest in hexadecimal, or add --hash to `jatah block` or `jatah override`; "+
+				"if your own calls use this key unhashed, add --plain there, or set the column or field plain to true", limit)
+		}
+	})
+	return errs
 }
 
 // whyUnmatched ends a sentence about rules whose keys a block of an address or a network misses, or returns "".

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/core/audit"
 	"github.com/jatah-io/jatah/core/internal/published"
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/spec"
 )
 
@@ -28,10 +29,8 @@ type ImportOptions struct {
 func (r *Registry) ImportOverrides(
 	ctx context.Context, limit string, overrides []spec.Override, options ImportOptions,
 ) ([]Imported, error) {
-	results := make([]Imported, len(overrides))
-	for i, err := range r.inspector.UnmatchedBlocks(ctx, limit, overrides) {
-		results[i].Err = err
-	}
+	unmatched := r.inspector.UnmatchedBlocks(ctx, limit, overrides)
+	results := convert.All(unmatched, func(err error) Imported { return Imported{Err: err} })
 	var changed []spec.Override
 	names, err := r.changeOverrides(limit, audit.Actor(ctx, r.parts.Name), func(d *overrideDraft) error {
 		for i, o := range overrides {

@@ -22,7 +22,7 @@ import (
 // SetOverride sets overrides on all nodes.
 func (r *Registry) SetOverride(ctx context.Context, limit string, overrides ...spec.Override) error {
 	began := time.Now()
-	for _, err := range r.inspector.UnmatchedBlocks(ctx, limit, overrides) {
+	if err := cmp.Or(r.inspector.UnmatchedBlocks(ctx, limit, overrides)...); err != nil {
 		return err
 	}
 	waited := time.Since(began)

@@ -104,9 +104,7 @@ func TestASilentMemberDelaysNothingThatANodeKnowsItself(t *testing.T) {
 		blocks := []spec.Override{{Prefix: "eve", Block: true}}
 		server.ClusterInfo(t.Context())
 		server.WidenBlocks(t.Context(), "api", blocks)
-		for _, err := range server.UnmatchedBlocks(t.Context(), "api", blocks) {
-			t.Error(err)
-		}
+		expect.Is(t, "the block", server.UnmatchedBlocks(t.Context(), "api", blocks)[0], nil)
 		expect.Equal(t, "wait", time.Since(began), 0)
 	})
 }
