@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -126,9 +127,6 @@ func (h *Handler) explanationsOf(key string, all *inspect.Explanations) bodies.E
 
 // storedOverride returns the details of an override, or only its target if it has ended since the key was explained.
 func (h *Handler) storedOverride(limit string, target spec.Override) *client.Override {
-	stored, ok := h.node.Inspect().Override(limit, target)
-	if !ok {
-		stored = inspector.Override{Limit: limit, Override: target}
-	}
-	return new(overrideBody(stored))
+	ended := &inspector.Override{Limit: limit, Override: target}
+	return optionalBody(cmp.Or(h.node.Inspect().Override(limit, target), ended))
 }

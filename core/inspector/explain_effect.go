@@ -132,7 +132,7 @@ func (b *Baseline) SideEffects(o spec.Override) string {
 		return ""
 	}
 	var t text
-	if old, ok := b.inspector.Override(b.key.Limit, o); ok && !o.Until.IsZero() && old.Until.After(o.Until) {
+	if old := b.inspector.Override(b.key.Limit, o); old != nil && !o.Until.IsZero() && old.Until.After(o.Until) {
 		t.addf("This replaces a longer %s, which %s has set until %s.", spec.Kind(o.Block),
 			cmp.Or(old.By, "an application"), clockText(old.Until, time.Now()))
 	}

@@ -96,11 +96,11 @@ func (k *probe) run(ctx context.Context, x *Inspector) {
 
 // withAuthor adds to an override of a limit who has set it, and when.
 func (in *Inspector) withAuthor(limit string, o spec.Override) *Override {
-	if stored, ok := in.Override(limit, o); ok {
+	if stored := in.Override(limit, o); stored != nil {
 		if o.Until.IsZero() && stored.Displaced != nil { // the timed override does not fit the limit
 			return stored.Displaced
 		}
-		return &stored
+		return stored
 	}
 	return &Override{Limit: limit, Override: o} // it has ended a moment ago
 }

@@ -85,13 +85,13 @@ func live(entries []*published.Override, now time.Time) iter.Seq[*published.Over
 	}
 }
 
-// Override finds the override in force with the Key, Prefix and Block of o. It reads local state.
-func (in *Inspector) Override(limit string, o spec.Override) (Override, bool) {
+// Override finds the override in force with the Key, Prefix and Block of o, or returns nil. It reads local state.
+func (in *Inspector) Override(limit string, o spec.Override) *Override {
 	found := in.parts.Overrides.Get(published.OverrideName(limit, o)).InForce(time.Now())
 	if found == nil {
-		return Override{}, false
+		return nil
 	}
-	return in.DescribeOverride(found), true
+	return new(in.DescribeOverride(found))
 }
 
 // DescribeOverride copies a stored override, and checks whether it has an effect on this node.
