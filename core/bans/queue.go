@@ -57,12 +57,7 @@ func (q *queue) add(now clock.Instant, ban *sharedBan) {
 	}
 }
 
-func (q *queue) remove(b *queued) {
-	i := slices.Index(q.sorted, b)
-	q.sorted = slices.Delete(q.sorted, i, i+1)
-	delete(q.byID, b.ID)
-	q.bytes -= b.size()
-}
+func (q *queue) remove(b *queued) { q.removeIf(func(other *queued) bool { return other == b }) }
 
 func (q *queue) removeIf(drop func(*queued) bool) {
 	q.sorted = slices.DeleteFunc(q.sorted, func(b *queued) bool {

@@ -115,3 +115,10 @@ func (r *Registry) programLimits() map[string]*spec.Spec {
 	maps.Insert(all, r.sources.All(r.ownSource()))
 	return all
 }
+
+// Local returns the definition from this node's file or code, even if another one is in use, or nil. The caller must
+// not change it.
+func (r *Registry) Local(name string) *spec.Spec {
+	s := &r.sources
+	return cmp.Or(s.Get(sources.Own, name), s.Get(sources.Instance, name), s.Get(sources.Default, name))
+}

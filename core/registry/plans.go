@@ -1,7 +1,6 @@
 package registry
 
 import (
-	"errors"
 	"maps"
 	"slices"
 
@@ -24,14 +23,8 @@ func (r *Registry) CheckPlansKept(limits ...spec.Spec) error {
 
 // checkOwnPlansKept implements CheckPlansKept. The caller holds r.mu.
 func (r *Registry) checkOwnPlansKept(limits []spec.Spec) error {
-	var all []error
-	find := finderOf(limits)
-	for _, name := range slices.Sorted(maps.Keys(r.inUse)) {
-		if err := r.checkPlansKept(r.ownSource(), name, find(name)); err != nil {
-			all = append(all, &nodeerr.LimitError{Limit: name, Err: err})
-		}
-	}
-	return errors.Join(all...)
+	own, find := r.ownSource(), finderOf(limits)
+	return checkEach(r.Limits(), func(l *spec.Spec) error { return r.checkPlansKept(own, l.Name, find(l.Name)) })
 }
 
 // checkPlansKept checks a new definition in a source, or with nil its removal. A limit may be removed with all its

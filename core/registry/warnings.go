@@ -2,6 +2,7 @@ package registry
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -14,11 +15,11 @@ import (
 // LimitWarnings describes the fields of a valid limit that have no effect, or a surprising one. A node logs them when
 // it defines the limit. They are not errors, because they may be intended, or get an effect from a later override.
 func LimitWarnings(l spec.Spec) (all []string) {
-	if l.Mode == model.Hybrid && !hasAllowances(&l) {
+	if l.Mode == model.Hybrid && !anyVariant(&l, hasAllowances) {
 		all = append(all, fmt.Sprintf("mode hybrid has no effect on the limit %q, which gets no allowances: "+
 			"remove the mode, or see the guide \"Keep decisions local\"", l.Name))
 	}
-	if l.Mode == model.Split && hasSlowQuota(&l) {
+	if l.Mode == model.Split && anyVariant(&l, refillsSlowly) {
 		all = append(all, fmt.Sprintf("the limit %q takes over %.0f minutes to refill, but in mode split each "+
 			"deployment gives its keys new tokens: remove the mode", l.Name, bucket.SlowRefill.Minutes()))
 	}
@@ -42,21 +43,17 @@ func networkWarnings(limit string, overrides []spec.Override) []string {
 	return nil
 }
 
-// hasSlowQuota reports whether the limit, or one of its plans or overrides, takes over bucket.SlowRefill to refill.
-func hasSlowQuota(l *spec.Spec) bool {
-	for variant := range spec.Variants(l) {
-		if c, err := spec.Compile(variant); err == nil && c.Meter.Retention() > bucket.SlowRefill {
-			return true
-		}
-	}
-	return false
+// anyVariant reports whether the limit, or one of its plans or overrides, passes a test.
+func anyVariant(l *spec.Spec, passes func(spec.Spec) bool) bool {
+	return slices.ContainsFunc(slices.Collect(spec.Variants(l)), passes)
 }
 
-func hasAllowances(l *spec.Spec) bool {
-	for variant := range spec.Variants(l) {
-		if _, eligible := hybrid.Allowance(variant, 0); eligible {
-			return true
-		}
-	}
-	return false
+func refillsSlowly(l spec.Spec) bool {
+	c, err := spec.Compile(l)
+	return err == nil && c.Meter.Retention() > bucket.SlowRefill
+}
+
+func hasAllowances(l spec.Spec) bool {
+	_, eligible := hybrid.Allowance(l, 0)
+	return eligible
 }

@@ -71,29 +71,19 @@ func (o *Override) variant() (id string, memory int64) {
 // quotaRefs counts the overrides that use each quota.
 type quotaRefs map[string]int
 
-// add counts the overrides of an entry, and returns the bytes that they need.
-func (refs quotaRefs) add(entry *Override) (bytes int64) {
+// count adds the overrides of an entry if n is 1, or removes them if n is -1. It returns the change of their bytes.
+func (refs quotaRefs) count(entry *Override, n int) (growth int64) {
 	for o := range entry.Both() {
 		id, quotaMemory := o.variant()
-		bytes += o.ownMemory()
-		if refs[id]++; refs[id] == 1 {
-			bytes += quotaMemory
+		growth += int64(n) * o.ownMemory()
+		if isFirstOrLast := refs[id] == 0 || refs[id]+n == 0; isFirstOrLast {
+			growth += int64(n) * quotaMemory
 		}
-	}
-	return bytes
-}
-
-// remove undoes add, and returns the bytes that become free.
-func (refs quotaRefs) remove(entry *Override) (bytes int64) {
-	for o := range entry.Both() {
-		id, quotaMemory := o.variant()
-		bytes += o.ownMemory()
-		if refs[id]--; refs[id] == 0 {
+		if refs[id] += n; refs[id] == 0 {
 			delete(refs, id)
-			bytes += quotaMemory
 		}
 	}
-	return bytes
+	return growth
 }
 
 // OverrideName returns the name in the register for the Key, Prefix and Block of o. It is a hash, because a key may
@@ -182,7 +172,7 @@ func (s *Overrides) Put(name string, o *Override) {
 	s.byName[name] = o
 	s.byLimit[o.Limit][o] = struct{}{}
 	s.sorted = nil
-	s.memory += s.refs.add(o)
+	s.memory += s.refs.count(o, 1)
 }
 
 // Remove drops the override of a name, and returns it or nil.
@@ -203,7 +193,7 @@ func (s *Overrides) remove(name string) *Override {
 		delete(s.byLimit, o.Limit)
 	}
 	s.sorted = nil
-	s.memory -= s.refs.remove(o)
+	s.memory += s.refs.count(o, -1)
 	return o
 }
 
@@ -272,8 +262,8 @@ func (s *Overrides) Growth(byName map[string]*Override) (growth int64) {
 		}
 	}
 	for name, o := range byName {
-		growth += refs.add(o)
-		growth -= refs.remove(s.byName[name])
+		growth += refs.count(o, 1)
+		growth += refs.count(s.byName[name], -1)
 	}
 	return growth
 }
