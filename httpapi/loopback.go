@@ -40,14 +40,16 @@ func notOnLoopback(r *http.Request) *problem {
 func isForeignHost(host string) bool {
 	name, _, _ := strings.Cut(strings.ToLower(core.HostOf(host)), "%") // without the zone of an IPv6 address
 	isLocalhost := name == "localhost" || strings.HasSuffix(name, ".localhost")
-	return name != "" && !isLocalhost && !isAddress(name)
+	ip, _ := netip.ParseAddr(name)
+	return name != "" && !isLocalhost && !ip.IsValid()
 }
 
 // notLocal rejects an admin call that may come from elsewhere.
 func notLocal(r *http.Request) *problem {
+	peer, _ := netip.ParseAddr(core.HostOf(r.RemoteAddr)) // the zero Addr is not a loopback address
 	why := ""
 	switch {
-	case !isLoopback(core.HostOf(r.RemoteAddr)):
+	case !peer.Unmap().IsLoopback():
 		why = "it comes from another machine"
 	case isForeignHost(r.Host):
 		why = "it uses the host name " + quote(core.HostOf(r.Host)) + " and not an address or localhost"
@@ -69,14 +71,4 @@ func notLocal(r *http.Request) *problem {
 			why +
 			". Call http://127.0.0.1 on that machine, or give the node a tokens_file and send a token with the role " +
 			"admin. To open admin calls to everybody, set insecure_admin."}
-}
-
-func isAddress(host string) bool {
-	_, err := netip.ParseAddr(host)
-	return err == nil
-}
-
-func isLoopback(host string) bool {
-	ip, err := netip.ParseAddr(host)
-	return err == nil && ip.Unmap().IsLoopback()
 }

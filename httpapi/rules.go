@@ -20,10 +20,6 @@ func (h *Handler) ruleSets() []*middleware.RuleSet {
 	return slices.DeleteFunc(all, func(set *middleware.RuleSet) bool { return set == nil })
 }
 
-type ruleStatsBody struct {
-	Rules []ruleBody `json:"rules"`
-}
-
 // ruleBody is [middleware.RuleStats] as JSON.
 type ruleBody struct {
 	Rule        string `json:"rule"`
@@ -44,5 +40,5 @@ func (h *Handler) ruleStats(*http.Request) (any, *problem) {
 			all = append(all, ruleBody(s))
 		}
 	}
-	return ruleStatsBody{all}, nil
+	return map[string]any{"rules": all}, nil
 }

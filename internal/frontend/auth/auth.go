@@ -6,6 +6,7 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -34,17 +35,13 @@ const (
 	RoleAdmin
 )
 
-var roleNames = []struct {
-	role Role
-	name string
-}{{RoleTake, "take"}, {RoleRead, "read"}, {RoleAdmin, "admin"}}
+// roleNames[i] is the name of the role with bit i.
+var roleNames = []string{"take", "read", "admin"}
 
 // ParseRole returns the role named take, read or admin.
 func ParseRole(name string) (Role, bool) {
-	for _, r := range roleNames {
-		if r.name == name {
-			return r.role, true
-		}
+	if i := slices.Index(roleNames, name); i >= 0 {
+		return 1 << i, true
 	}
 	return 0, false
 }
@@ -52,9 +49,9 @@ func ParseRole(name string) (Role, bool) {
 // String names the roles, with commas between them.
 func (r Role) String() string {
 	var names []string
-	for _, one := range roleNames {
-		if r&one.role != 0 {
-			names = append(names, one.name)
+	for i, name := range roleNames {
+		if r&(1<<i) != 0 {
+			names = append(names, name)
 		}
 	}
 	return strings.Join(names, ",")
@@ -75,19 +72,17 @@ type Token struct {
 
 // DigestToken returns the SHA-256 of a token. It returns ErrConfig for a bad length or a character that a header cannot
 // carry. A token is random, so it needs no salt.
-func DigestToken(token string) ([sha256.Size]byte, error) {
+func DigestToken(token string) (none [sha256.Size]byte, _ error) {
 	switch {
 	case len(token) < minLength:
-		return [sha256.Size]byte{}, invalid(
+		return none, invalid(
 			"it has %d characters, but needs %d to be hard to guess (generate one with: openssl rand -hex 32)",
 			len(token), minLength)
 	case len(token) > maxLength:
-		return [sha256.Size]byte{},
-			invalid("it has %d characters, but at most %d fit into a header", len(token), maxLength)
-	case strings.ContainsFunc(token, func(r rune) bool { return !tokenRune(r) }):
-		return [sha256.Size]byte{},
-			invalid("it has characters other than letters, digits and -._~+/= (generate one with: " +
-				"openssl rand -hex 32)")
+		return none, invalid("it has %d characters, but at most %d fit into a header", len(token), maxLength)
+	case notInToken.MatchString(token):
+		return none, invalid("it has characters other than letters, digits and -._~+/= (generate one with: " +
+			"openssl rand -hex 32)")
 	}
 	return sha256.Sum256([]byte(token)), nil
 }
@@ -97,14 +92,8 @@ func invalid(format string, args ...any) error {
 	return nodeerr.Explain(jatah.ErrConfig, format, args...)
 }
 
-// tokenRune reports whether RFC 6750 allows r in a bearer token.
-func tokenRune(r rune) bool {
-	switch {
-	case 'a' <= r && r <= 'z', 'A' <= r && r <= 'Z', '0' <= r && r <= '9':
-		return true
-	}
-	return strings.ContainsRune("-._~+/=", r)
-}
+// notInToken matches a character that RFC 6750 does not allow in a bearer token.
+var notInToken = regexp.MustCompile(`[^A-Za-z0-9\-._~+/=]`)
 
 // Tokens is an immutable set of tokens, safe for concurrent use. Make it with [NewTokens].
 type Tokens struct {

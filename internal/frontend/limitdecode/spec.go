@@ -30,10 +30,8 @@ func (s *Spec) Limit() spec.Spec {
 		s.Overrides[i].Rates = nilIfEmpty(o.Rates)
 	}
 	for name, plan := range s.Plans {
-		if plan.Rates != nil && len(plan.Rates) == 0 {
-			plan.Rates = nil
-			s.Plans[name] = plan
-		}
+		plan.Rates = nilIfEmpty(plan.Rates)
+		s.Plans[name] = plan
 	}
 	return spec.Spec(*s).WithAverageBursts()
 }
