@@ -114,19 +114,18 @@ func (h *Handler) explanationsOf(key string, all *inspect.Explanations) bodies.E
 			Remaining: e.Remaining, Burst: e.Burst, Spent: e.Spent, Held: e.Held, Rates: convert.All(e.Rates, rateUsageOf),
 			RetryAfter: web.Millis{Duration: e.RetryAfter}, ResetAfter: web.Millis{Duration: e.ResetAfter},
 			LastDenied: e.LastDenied.UTC(), LastCost: e.LastCost, Denials: e.Denials, Text: e.Text,
-		}
-		if t := e.Block; t != nil {
-			b.Explanations[i].Block = h.storedOverride(e.Limit, spec.Override{Key: t.Key, Prefix: t.Prefix, Block: true})
-		}
-		if t := e.Override; t != nil {
-			b.Explanations[i].Override = h.storedOverride(e.Limit, spec.Override{Key: t.Key, Prefix: t.Prefix})
+			Block: h.storedOverride(e.Limit, e.Block, true), Override: h.storedOverride(e.Limit, e.Override, false),
 		}
 	}
 	return b
 }
 
 // storedOverride returns the details of an override, or only its target if it has ended since the key was explained.
-func (h *Handler) storedOverride(limit string, target spec.Override) *client.Override {
+func (h *Handler) storedOverride(limit string, t *inspect.Target, block bool) *client.Override {
+	if t == nil {
+		return nil
+	}
+	target := spec.Override{Key: t.Key, Prefix: t.Prefix, Block: block}
 	ended := &inspector.Override{Limit: limit, Override: target}
 	return optionalBody(cmp.Or(h.node.Inspect().Override(limit, target), ended))
 }

@@ -174,8 +174,8 @@ func (w *watcher) compare(alive map[string]cluster.Incarnation, lost map[string]
 			w.outages.drop(name)
 			if c != failed {
 				delete(w.unreachable, name)
-			} else if _, already := w.unreachable[name]; !already {
-				w.unreachable[name] = now
+			} else {
+				w.unreachable[name] = cmp.Or(w.unreachable[name], now)
 			}
 		}
 	}
@@ -336,9 +336,7 @@ func (w *watcher) noteUnresponsive(suspected, unresponsive []string, paused bool
 		if slices.Contains(suspected, name) && !w.unresponsive[name] && !paused { // a paused node could not receive anything
 			w.unresponsive[name] = true
 			lost = append(lost, name)
-			if _, already := w.unreachable[name]; !already {
-				w.unreachable[name] = now
-			}
+			w.unreachable[name] = cmp.Or(w.unreachable[name], now)
 		}
 	}
 	for name := range w.unresponsive {

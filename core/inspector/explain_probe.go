@@ -147,16 +147,15 @@ func (k *probe) peek(ctx context.Context, l *hybrid.Limiter) {
 		state, _, err = hybrid.Peek(ctx, l, k.Key, k.LastCost)
 		k.Unresponsive = err != nil
 	}
-	applied := &l.LimitFor(k.Key).Spec
-	k.defined, k.Algorithm = l.For(k.Key).Current(), string(applied.Algorithm)
+	k.applied = &l.LimitFor(k.Key).Spec
+	k.defined, k.Algorithm = l.For(k.Key).Current(), string(k.applied.Algorithm)
 	if g := l.Guarantee(k.Key); g != nil && !k.foundNothing() {
 		if left, _, err := hybrid.Peek(ctx, g, k.Key, k.LastCost); err == nil {
 			k.guarantee = &left
 		}
 	}
-	k.applied = applied
-	k.Quota = spec.DescribeQuota(applied)
-	k.Burst = applied.Capacity()
+	k.Quota = spec.DescribeQuota(k.applied)
+	k.Burst = k.applied.Capacity()
 	k.state = state
 	if k.Unresponsive {
 		return
