@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/buraksezer/consistent"
+
+	"github.com/jatah-io/jatah/internal/lib/convert"
 )
 
 // DefaultPartitions is the default of Config.Partitions. It is a prime. With 100 members, each still has 2 to 4.
@@ -57,16 +59,13 @@ func (c Config) Validate() error {
 type Ring struct {
 	cfg     Config
 	members []string // sorted, distinct
-	owner   []int32  // by partition: index into members; empty without members
+	owner   []string // by partition; empty without members
 
 	// Backups are computed lazily, for all partitions of one owner at a time. mu guards the fields below.
 	mu     sync.Mutex
 	circle *consistent.Consistent // has all members while mu is free
-	backup []int32                // by partition: index into members, or notComputed
+	backup []string               // by partition; "" until it is requested
 }
-
-// notComputed marks a backup that has not been requested yet.
-const notComputed = -1
 
 // New builds a ring of the given members, ignoring order and duplicates. An empty list gives a valid ring without
 // owners. New does not retain the slice.
@@ -83,46 +82,38 @@ func New(cfg Config, members []string) (*Ring, error) {
 	if len(sorted) == 0 {
 		return r, nil
 	}
-	points := make([]consistent.Member, len(sorted))
-	for i := range points {
-		points[i] = r.point(int32(i))
-	}
+	points := convert.All(sorted, func(name string) consistent.Member { return point(name) })
 	r.circle = consistent.New(points, consistent.Config{
 		Hasher:            seeded(cfg.Seed),
 		PartitionCount:    cfg.Partitions,
 		ReplicationFactor: Replication,
 		Load:              Load,
 	})
-	r.owner = make([]int32, cfg.Partitions)
+	r.owner = make([]string, cfg.Partitions)
 	for p := range r.owner {
 		r.owner[p] = r.ownerOnCircle(p)
 	}
-	r.backup = slices.Repeat([]int32{notComputed}, cfg.Partitions)
+	r.backup = make([]string, cfg.Partitions)
 	return r, nil
 }
 
-// point implements consistent.Member. It carries the member's index to avoid a search by name.
-type point struct {
-	name  string
-	index int32
-}
+// point is the name of a member. It implements consistent.Member.
+type point string
 
-func (p point) String() string { return p.name }
+func (p point) String() string { return string(p) }
 
-func (r *Ring) point(member int32) point { return point{r.members[member], member} }
-
-func (r *Ring) ownerOnCircle(p int) int32 { return r.circle.GetPartitionOwner(p).(point).index }
+func (r *Ring) ownerOnCircle(p int) string { return r.circle.GetPartitionOwner(p).String() }
 
 // findBackups computes the backups of one owner's partitions by temporarily removing the owner from the circle.
 // Building a new circle would cost far more, because the library sorts all points after adding each member.
-func (r *Ring) findBackups(owner int32) {
-	r.circle.Remove(r.members[owner])
+func (r *Ring) findBackups(owner string) {
+	r.circle.Remove(owner)
 	for p := range r.owner {
 		if r.owner[p] == owner {
 			r.backup[p] = r.ownerOnCircle(p)
 		}
 	}
-	r.circle.Add(r.point(owner))
+	r.circle.Add(point(owner))
 }
 
 // Owner returns the member that owns partition p. It returns false if the ring is empty or p is out of range.
@@ -130,7 +121,7 @@ func (r *Ring) Owner(p int) (string, bool) {
 	if p < 0 || p >= len(r.owner) {
 		return "", false
 	}
-	return r.members[r.owner[p]], true
+	return r.owner[p], true
 }
 
 // Backup returns the member that would own partition p if its owner left. It returns false if there is no other member
@@ -142,10 +133,10 @@ func (r *Ring) Backup(p int) (string, bool) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.backup[p] == notComputed {
+	if r.backup[p] == "" {
 		r.findBackups(r.owner[p])
 	}
-	return r.members[r.backup[p]], true
+	return r.backup[p], true
 }
 
 // Members returns a sorted copy of the member names.
