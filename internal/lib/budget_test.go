@@ -72,8 +72,8 @@ func TestBoundsHoldBesideOthers(t *testing.T) {
 		[]int64{0, 0, 0})
 }
 
-func TestNoBudgetHasNoBounds(t *testing.T) {
-	var b *budget.Budget
+func TestABoundOfZeroIsNoBound(t *testing.T) {
+	b := budget.New(0, 0)
 	if !b.TakeKey(budget.Records) || !b.Take(budget.Records, math.MaxInt64) {
 		t.Error("a reservation failed")
 	}

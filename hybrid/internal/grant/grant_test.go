@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/internal/lib/budget"
 	"github.com/jatah-io/jatah/internal/lib/clock"
+	"github.com/jatah-io/jatah/internal/lib/roundtrip"
 	"github.com/jatah-io/jatah/internal/testkit/expect"
 )
 
@@ -30,7 +31,7 @@ func newHotKey(t *testing.T) *hotKey {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := &hotKey{cache: NewCache(Config{Tick: tick, TTL: 5 * tick, Budget: budget.New(0, 0)})}
+	k := &hotKey{cache: newCache(0)}
 	k.Entry = k.cache.Add(&Table{Count: func(_ *owner.Policy, _ string, allowed, tokens, denied, _ int64) {
 		k.allowed, k.tokens, k.denied = k.allowed+allowed, k.tokens+tokens, k.denied+denied
 	}}, "k", start)
@@ -142,7 +143,7 @@ func TestTheBackoffInAFloodFitsTheRule(t *testing.T) {
 // A botnet gets ever new keys denied. Those that came first keep their entries, and a busy key still gets one.
 func TestDenialsFillAtMostHalfOfTheCache(t *testing.T) {
 	policy := newHotKey(t).Policy()
-	cache, table := NewCache(Config{Tick: tick, TTL: 5 * tick, Budget: budget.New(100, 0)}), &Table{}
+	cache, table := newCache(100), &Table{}
 	for i := range 300 {
 		e := cache.Add(table, strconv.Itoa(i), start)
 		if e == nil {
@@ -170,4 +171,8 @@ func TestKeysThatShareASlotBothBecomeHot(t *testing.T) {
 	if !hot[1<<40] || !hot[2<<40] {
 		t.Errorf("the hot keys are %v", hot)
 	}
+}
+
+func newCache(maxKeys int64) *Cache {
+	return NewCache(Config{Tick: tick, TTL: 5 * tick, Budget: budget.New(maxKeys, 0), Farthest: new(roundtrip.Farthest)})
 }

@@ -3,11 +3,13 @@ package keytable
 import (
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/lib/budget"
 )
 
 func TestAScanMissesNoRecordWhileTheTableChanges(t *testing.T) {
 	const n = 1000
-	table := fill(New(nil, 0), n)
+	table := fill(New(budget.New(0, 0), 0), n)
 	seen := map[string]bool{}
 	var at Position
 	for step, done := 0, false; !done; step++ {

@@ -88,7 +88,7 @@ func TestCountAsMovesBytesAndKeys(t *testing.T) {
 }
 
 func TestLargeRecords(t *testing.T) {
-	table, r := New(nil, budget.Records), Record{Key: strings.Repeat("k", MaxKey)}
+	table, r := New(budget.New(0, 0), budget.Records), Record{Key: strings.Repeat("k", MaxKey)}
 	for _, size := range []int{3 << 20, 3<<20 + 1, 2 << 20, 1} {
 		var got Record
 		r.Data = slices.Repeat([]byte{7}, size)
@@ -103,7 +103,7 @@ func TestLargeRecords(t *testing.T) {
 
 // Empty blocks stand in for the 2 GiB of records that it would take to get there.
 func TestATableWithoutPlacesKeepsItsKeys(t *testing.T) {
-	table := fill(New(nil, budget.Records), 10)
+	table := fill(New(budget.New(0, 0), budget.Records), 10)
 	table.blocks = append(table.blocks, make([][]byte, maxBlocks/2-1-len(table.blocks))...)
 	expect.Equal(t, "a new key in the last block is stored", table.Put(user(10), false), true)
 	expect.Equal(t, "a new key after that is stored", table.Put(user(11), false), false)
@@ -120,7 +120,7 @@ func TestATableWithoutPlacesKeepsItsKeys(t *testing.T) {
 }
 
 func TestRecordsAtTheBoundsOfAShortHeader(t *testing.T) {
-	table := New(nil, budget.Records)
+	table := New(budget.New(0, 0), budget.Records)
 	var all []Record
 	for kind := range maxShortKind + 3 {
 		for _, keyLen := range []int{0, maxShortKey, maxShortKey + 1} {
@@ -144,7 +144,7 @@ func TestRecordsAtTheBoundsOfAShortHeader(t *testing.T) {
 
 // Garbage is resident memory too, until the collector runs.
 func TestGrowthSeldomCopiesRecords(t *testing.T) {
-	table, r := New(nil, budget.Records), user(0)
+	table, r := New(budget.New(0, 0), budget.Records), user(0)
 	r.Data = make([]byte, 1000)
 	keys := make([]string, 2000)
 	for i := range keys {
@@ -161,7 +161,7 @@ func TestGrowthSeldomCopiesRecords(t *testing.T) {
 
 // Records of very different sizes leave gaps at the ends of blocks, which no compaction can close.
 func TestASweepLeavesATableWithoutHolesAlone(t *testing.T) {
-	table := New(nil, budget.Records)
+	table := New(budget.New(0, 0), budget.Records)
 	for i := range 200 {
 		r := user(i)
 		r.Data = make([]byte, i%2*maxBlock)
@@ -174,7 +174,7 @@ func TestASweepLeavesATableWithoutHolesAlone(t *testing.T) {
 }
 
 func TestChangesLeaveOldestFirst(t *testing.T) {
-	table := New(nil, budget.Records)
+	table := New(budget.New(0, 0), budget.Records)
 	table.Track(true)
 	for _, i := range []int{3, 1, 3, 2} {
 		table.Put(user(i), false)
@@ -193,7 +193,7 @@ func TestChangesLeaveOldestFirst(t *testing.T) {
 }
 
 func TestAChangeAllocatesNothing(t *testing.T) {
-	table, key := fill(New(nil, budget.Records), 10), user(3).Key
+	table, key := fill(New(budget.New(0, 0), budget.Records), 10), user(3).Key
 	table.Track(true)
 	if n := testing.AllocsPerRun(100, func() {
 		var r Record
@@ -210,7 +210,7 @@ func TestAChangeAllocatesNothing(t *testing.T) {
 
 func TestARuleForEachKeyCostsOnlyItsBytes(t *testing.T) {
 	const meterLen = 40
-	table := New(nil, budget.Records)
+	table := New(budget.New(0, 0), budget.Records)
 	for i := range 20_000 {
 		r := user(i)
 		r.Meter = fmt.Sprintf("%0*d", meterLen, i)
@@ -240,7 +240,7 @@ func TestALimitForEachKeyIsCounted(t *testing.T) {
 
 func TestRemovedLimitsUseLittleMemory(t *testing.T) {
 	scale.SkipIfQuick(t)
-	table := fill(New(nil, budget.Records), 20_000)
+	table := fill(New(budget.New(0, 0), budget.Records), 20_000)
 	before, r := table.Bytes(), user(0)
 	for i := range 5000 {
 		r.Table = definition(i)
@@ -253,7 +253,7 @@ func TestRemovedLimitsUseLittleMemory(t *testing.T) {
 }
 
 func TestTheLongestKeyKeepsItsRuleAmongManyRules(t *testing.T) {
-	table, r := New(nil, budget.Records), user(0)
+	table, r := New(budget.New(0, 0), budget.Records), user(0)
 	for i := range 2 * maxMeters {
 		r.Key, r.Meter = fmt.Sprintf("%0*d", MaxKey, i), fmt.Sprint("rule ", i)
 		table.Put(r, false)

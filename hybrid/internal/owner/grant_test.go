@@ -86,7 +86,7 @@ func TestGrantsAreRecalledTogetherWithAllowances(t *testing.T) {
 		l.decide(o, Request{Op: ApplyDelta, From: 2, Grant: GrantDelta{ID: 1, Want: 50}})
 
 		set := lowbalance.New(lowbalance.Config{SessionTTL: 1000 * ms, RecallWait: o.cfg.RecallWait,
-			Budget: o.budget})
+			Budget: o.budget, Farthest: o.cfg.Farthest})
 		set.SetView(l.now, replica.ViewID{}, membership.Roster{Nodes: 2, Owners: 2,
 			Holders: []replica.MemberID{{Process: 1}, {Process: 2}}})
 		set.RecallAll(l.now)

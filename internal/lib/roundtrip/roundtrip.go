@@ -85,19 +85,8 @@ func (p *Path) Load() time.Duration { return p.value.Load() }
 func (p *Path) Settled() bool { return p.settled.Load() }
 
 // Farthest is the longest round trip to any member of the cluster. One goroutine stores it, and all may read it.
-// The zero value and nil stand for a cluster without distances.
-type Farthest struct{ value clock.AtomicDuration }
-
-// Store sets the round trip.
-func (f *Farthest) Store(roundTrip time.Duration) { f.value.Store(roundTrip) }
-
-// Load returns the round trip.
-func (f *Farthest) Load() time.Duration {
-	if f == nil {
-		return 0
-	}
-	return f.value.Load()
-}
+// The zero value stands for a cluster without distances.
+type Farthest struct{ clock.AtomicDuration }
 
 // Wait returns how long to wait for a member that answers at once. The result is least or more.
 // Three round trips leave time to detect a lost packet and retry.
