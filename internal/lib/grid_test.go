@@ -46,3 +46,8 @@ func TestRoundUpNeverShortensATimeout(t *testing.T) {
 		}
 	})
 }
+
+func TestEarliestIgnoresTimesThatAreNotSet(t *testing.T) {
+	expect.Equal(t, "of some", clock.Earliest(0, 7, 0, 3, 5, 0), 3)
+	expect.Equal(t, "of none", clock.Earliest(0, 0), 0)
+}

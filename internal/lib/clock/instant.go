@@ -1,6 +1,7 @@
 package clock
 
 import (
+	"cmp"
 	"math"
 	"sync/atomic"
 	"time"
@@ -32,6 +33,16 @@ func (t Instant) Sub(u Instant) time.Duration { return time.Duration(t - u) }
 
 // Periods returns how many whole periods of length d have passed between the epoch and t.
 func (t Instant) Periods(d time.Duration) int64 { return int64(t) / int64(d) }
+
+// Earliest returns the earliest of the times that are not 0, or 0 if there is none.
+func Earliest(times ...Instant) (first Instant) {
+	for _, t := range times {
+		if t != 0 {
+			first = min(cmp.Or(first, t), t)
+		}
+	}
+	return first
+}
 
 // An AtomicInstant is an Instant that is safe for concurrent use. The zero value holds the zero Instant.
 type AtomicInstant struct {
