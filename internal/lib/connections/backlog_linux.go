@@ -3,7 +3,6 @@ package connections
 import (
 	"context"
 	"net"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -17,15 +16,7 @@ func AwaitEmptyBacklog(ctx context.Context, ln net.Listener) {
 		AwaitEmptyBacklog(ctx, wrapper.Unwrap())
 		return
 	}
-	socket, ok := ln.(syscall.Conn)
-	if !ok {
-		return
-	}
-	raw, err := socket.SyscallConn()
-	if err != nil {
-		return
-	}
-	_ = raw.Control(func(fd uintptr) { // fails only if ln is closed
+	Control(ln, func(fd int) {
 		for ctx.Err() == nil {
 			ready, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
 			if ready == 0 && err == nil {
