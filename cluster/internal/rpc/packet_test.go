@@ -59,17 +59,17 @@ func TestPacketsThatAreDropped(t *testing.T) {
 	for n := range whole {
 		c.receive(whole[:n])
 	}
-	if n := int(c.counters.dropMalformed.Load()); got != nil || n != len(whole)-1 { // the header alone is a valid packet
+	if n := int(c.counters.DropMalformed.Load()); got != nil || n != len(whole)-1 { // the header alone is a valid packet
 		t.Errorf("truncated: got %q, dropped %d", got, n)
 	}
-	if c.receive(newPacket(header{from: 1 << 40, to: 2}, msg).Bytes()); got != nil || c.counters.dropStale.Load() != 1 {
+	if c.receive(newPacket(header{from: 1 << 40, to: 2}, msg).Bytes()); got != nil || c.counters.DropStale.Load() != 1 {
 		t.Errorf("for another process: got %q", got)
 	}
 	w := newPacket(toListener, frame{kind: kindEnd + 3, id: 2, body: []byte("new")})
 	msg.write(&w.Writer)
 	c.receive(w.Bytes())
 	expect.Equal(t, "messages after a frame of a newer version", got, []string{"body"})
-	expect.Equal(t, "dropped frames", c.counters.dropNewer.Load(), 1)
+	expect.Equal(t, "dropped frames", c.counters.DropNewer.Load(), 1)
 }
 
 func TestFullFrameFillsAPacket(t *testing.T) {

@@ -67,7 +67,7 @@ func (e *Endpoint) admit(from *Peer, f frame) bool {
 	from.replies.mu.Unlock()
 
 	if f.id <= last.id {
-		e.counters.duplicates.Add(1)
+		e.counters.Duplicates.Add(1)
 	}
 	if f.id == last.id && last.resp != nil {
 		from.transmit(last.resp)
@@ -85,7 +85,7 @@ func (e *Endpoint) serve(from *Peer, f frame) {
 		return
 	}
 	if e.handlers.Load() >= maxHandlers {
-		e.counters.dropBusy.Add(1) // the caller will retransmit it
+		e.counters.DropBusy.Add(1) // the caller will retransmit it
 		return
 	}
 	if !e.admit(from, f) {

@@ -59,3 +59,15 @@ func Receive(ctx context.Context, c <-chan struct{}) bool {
 		return false
 	}
 }
+
+// Each calls f with each value from c, until ctx ends.
+func Each[T any](ctx context.Context, c <-chan T, f func(T)) {
+	for {
+		select {
+		case v := <-c:
+			f(v)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
