@@ -2,7 +2,6 @@ package decode
 
 import (
 	"fmt"
-	"slices"
 )
 
 // MaxProblems is the number of errors that are worth showing. Later ones get no suggestions, which are costly.
@@ -44,19 +43,16 @@ func (c Cursor) Given() bool { return c.doc != nil }
 func (c Cursor) Valid() bool { return c.Given() && !c.doc.invalid[c.At] }
 
 // Has reports whether a group has a member of this name.
-func (c Cursor) Has(name string) bool { return c.index(name) >= 0 }
+func (c Cursor) Has(name string) bool { return c.Field(name).Given() }
 
 // Field returns the member of this name, or an absent Cursor.
 func (c Cursor) Field(name string) Cursor {
-	i := c.index(name)
-	if i < 0 {
-		return Cursor{}
+	for i, m := range c.Members {
+		if m.Name.Shape == String && m.Name.Text == name {
+			return c.Member(i)
+		}
 	}
-	return c.Member(i)
-}
-
-func (c Cursor) index(name string) int {
-	return slices.IndexFunc(c.Members, func(m Member) bool { return m.Name.Shape == String && m.Name.Text == name })
+	return Cursor{}
 }
 
 // Member returns the i-th member of a group.

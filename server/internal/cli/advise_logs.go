@@ -85,9 +85,7 @@ func (l *logFiles) open(name string) (err error) {
 	l.infos = append(l.infos, info)
 	l.sources = append(l.sources, accesslog.Source{Name: name, Reader: io.TeeReader(reader, &l.read)})
 	l.size += info.Size()
-	if !info.Mode().IsRegular() {
-		l.hasPipe = true
-	}
+	l.hasPipe = l.hasPipe || !info.Mode().IsRegular()
 	return nil
 }
 

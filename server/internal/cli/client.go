@@ -46,6 +46,7 @@ type api struct {
 	given                    bool // a flag or variable has set base
 	tokenFile, ca, cert, key string
 	token                    string // has no flag: flags can be read by every user of the machine
+	asJSON                   bool   // print the node's answer unformatted
 
 	header http.Header    // of each request; may be nil
 	client *client.Client // made by the first call
@@ -63,6 +64,12 @@ func (a *api) register(cmd *cobra.Command) {
 	flags.StringVar(&a.cert, "cert", "", "a `file` with a client certificate, in PEM; or JATAH_CERT")
 	flags.StringVar(&a.key, "key", "", "a `file` with the client certificate's key; or JATAH_KEY")
 	cmd.PersistentPreRun = func(*cobra.Command, []string) { a.readVariables() }
+}
+
+// registerWithJSON is [api.register], and also adds --json to the command itself.
+func (a *api) registerWithJSON(cmd *cobra.Command) {
+	a.register(cmd)
+	cmd.Flags().BoolVar(&a.asJSON, "json", false, "print the node's answer as JSON")
 }
 
 func (a *api) readVariables() {
@@ -178,10 +185,10 @@ func fetch[T any](ctx context.Context, node *api, path string) (T, error) {
 }
 
 // show gets path and prints the response, either as JSON or with format.
-func show[T any](cmd *cobra.Command, node *api, path string, asJSON bool, format func(io.Writer, T)) error {
+func show[T any](cmd *cobra.Command, node *api, path string, format func(io.Writer, T)) error {
 	v, r, err := ask[T](cmd.Context(), node, http.MethodGet, path, nil, http.StatusOK)
 	switch {
-	case asJSON && r.Status == http.StatusOK: // even if this version cannot parse it
+	case node.asJSON && r.Status == http.StatusOK: // even if this version cannot parse it
 		printAnswer(cmd.OutOrStdout(), r.Body)
 		return nil
 	case err == nil:

@@ -25,17 +25,15 @@ summed up; --json lists them.`
 
 func clusterCommand() *cobra.Command {
 	var node api
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "cluster",
 		Short: "show the members as a node sees them",
 		Long:  clusterHelp,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return show(cmd, &node, "/v1/cluster", asJSON, printCluster)
+			return show(cmd, &node, "/v1/cluster", printCluster)
 		},
 	}
-	node.register(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print the node's answer as JSON")
+	node.registerWithJSON(cmd)
 	return cmd
 }
 

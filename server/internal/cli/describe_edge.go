@@ -49,9 +49,7 @@ func describeTrust(cfg config.Config) string {
 }
 
 func describeWhen(r *config.EdgeRule) string {
-	parts := []string{cmp.Or(r.For, "everyone")}
-	parts = append(parts, describeMatch(&r.When, "")...)
-	parts = append(parts, describeMatch(&r.Not, "not ")...)
+	parts := slices.Concat([]string{cmp.Or(r.For, "everyone")}, describeMatch(&r.When, ""), describeMatch(&r.Not, "not "))
 	if r.OnlyByName {
 		parts = append(parts, "only by name")
 	}

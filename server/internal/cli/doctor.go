@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -189,7 +188,7 @@ func (d *diagnosis) predictReload(ctx context.Context, node *api, cfg *config.Co
 
 // query adds the findings of the cluster.
 func (d *diagnosis) query(ctx context.Context, node *api) error {
-	r, err := node.call(ctx, http.MethodGet, "/v1/doctor", nil, http.StatusOK)
+	said, r, err := ask[bodies.Diagnosis](ctx, node, http.MethodGet, "/v1/doctor", nil, http.StatusOK)
 	switch status := r.Status; {
 	case status == http.StatusServiceUnavailable:
 		d.add(problemf("members", "Wait until /readyz says 200, and try again.",
@@ -197,14 +196,12 @@ func (d *diagnosis) query(ctx context.Context, node *api) error {
 		return nil
 	case status == http.StatusNotFound:
 		return runningError{fmt.Errorf("the server at %s has no /v1/doctor: check the address", node.base)}
+	case status == http.StatusOK && (err != nil || said.Node == ""):
+		return runningError{fmt.Errorf("the answer of %s is not a diagnosis", node.base)}
 	case err != nil && status != 0:
 		return runningError{err}
 	case err != nil:
 		return err
-	}
-	var said bodies.Diagnosis
-	if err := json.Unmarshal(r.Body, &said); err != nil || said.Node == "" {
-		return runningError{fmt.Errorf("the answer of %s is not a diagnosis", node.base)}
 	}
 	d.Node = said.Node
 	d.Answered = append(d.Answered, said.Answered...)

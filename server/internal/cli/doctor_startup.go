@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/core"
 	"github.com/jatah-io/jatah/internal/lib/errno"
 	"github.com/jatah-io/jatah/internal/lib/parallel"
 	"github.com/jatah-io/jatah/server/internal/config"
@@ -90,14 +91,8 @@ func existingPart(path string) string {
 
 // hostName returns the host name in an address. It returns "" for an IP address or an SRV name.
 func hostName(address string) string {
-	if strings.Contains(address, "://") {
-		return ""
-	}
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		host = address
-	}
-	if net.ParseIP(strings.Trim(host, "[]")) != nil {
+	host := core.HostOf(address)
+	if strings.Contains(address, "://") || net.ParseIP(host) != nil {
 		return ""
 	}
 	return host

@@ -24,7 +24,6 @@ Several arguments are the parts of one key. If no node knows that key, the first
 func explainCommand() *cobra.Command {
 	var node api
 	var limit string
-	var asJSON bool
 	var typed []string // the arguments before --hash has changed them
 	cmd := &cobra.Command{
 		Use:               "explain KEY...",
@@ -44,13 +43,12 @@ func explainCommand() *cobra.Command {
 			} else if len(key) > 1 && node.isLimitBefore(cmd.Context(), typed[0], key) && cmd.PreRunE(cmd, typed[1:]) == nil {
 				query = url.Values{"limit": typed[:1], "key": typed[1:]} // --hash has counted the parts of the rest
 			}
-			return show(cmd, &node, "/v1/explain?"+query.Encode(), asJSON, printExplanations)
+			return show(cmd, &node, "/v1/explain?"+query.Encode(), printExplanations)
 		},
 	}
-	node.register(cmd)
+	node.registerWithJSON(cmd)
 	addHashFlag(cmd, 0)
 	cmd.Flags().StringVar(&limit, "limit", "", "look only at the limit of this `name`")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print the node's answer as JSON")
 	return cmd
 }
 

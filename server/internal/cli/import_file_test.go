@@ -24,7 +24,7 @@ func usageIn(t *testing.T, text string) string {
 		return err.Error()
 	}
 	for _, row := range rows {
-		fmt.Fprintln(&out, row.key, row.used, row.plan, row.resetAt.UTC().Format("2006-01-02T15"))
+		fmt.Fprintln(&out, client.Key(row.Key), row.Used, row.Plan, row.ResetAt.UTC().Format("2006-01-02T15"))
 	}
 	return out.String()
 }
@@ -138,7 +138,7 @@ func TestARequestQuotaIsReadLikeTheRateOfAnOverride(t *testing.T) {
 			continue
 		}
 		expect.Is(t, cell, err, nil)
-		expect.Equal(t, "the request_quota "+cell, rows[0].quota, want)
+		expect.Equal(t, "the request_quota "+cell, rows[0].Quota, want)
 	}
 }
 

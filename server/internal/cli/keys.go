@@ -92,7 +92,7 @@ func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format
 	var missing []string
 	var page bodies.KeyPage
 	separator := ""
-	for {
+	for more := true; more; more = page.Next != "" {
 		if err := f.fetchNext(ctx, limit, &page); err != nil {
 			return err
 		}
@@ -111,9 +111,6 @@ func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format
 			return fmt.Errorf("the list has only the %d fullest keys; raise --above, or omit it to list all", len(page.Keys))
 		}
 		missing = append(missing, page.Missing...)
-		if page.Next == "" {
-			break
-		}
 	}
 	if len(missing) > 0 {
 		slices.Sort(missing)

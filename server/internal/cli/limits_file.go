@@ -24,6 +24,14 @@ type definition struct {
 	name, parent, origin string
 }
 
+// UnmarshalJSON implements json.Unmarshaler. A field of the wrong type is left empty, for the node to report.
+func (d *definition) UnmarshalJSON(body []byte) error {
+	var head struct{ Name, Parent, Origin string }
+	_ = json.Unmarshal(body, &head)
+	*d = definition{body: slices.Clone(body), name: head.Name, parent: head.Parent, origin: head.Origin}
+	return nil
+}
+
 // readDefinitions reads one limit, or the list that "jatah limits --json" prints.
 func readDefinitions(file string) (all []definition, isList bool, err error) {
 	body, err := readAsJSON(file)
@@ -91,8 +99,8 @@ func definitionAsJSON(file string, data []byte) (body []byte, err error) {
 
 // splitList reads the field limits of a file. Only the field origin tells a node's list from a configuration, whose
 // limits would be defined twice if they were published.
-func splitList(file string, list json.RawMessage) ([]definition, error) {
-	all, err := definitionsIn(list)
+func splitList(file string, list json.RawMessage) (all []definition, err error) {
+	err = json.Unmarshal(list, &all)
 	hasOrigin := func(d definition) bool { return d.origin != "" }
 	if err != nil || len(all) > 0 && !slices.ContainsFunc(all, hasOrigin) {
 		return nil, fmt.Errorf("%s is a configuration; give a file with the fields of one limit, "+
@@ -107,21 +115,6 @@ func splitList(file string, list json.RawMessage) ([]definition, error) {
 			return nil, fmt.Errorf("%s has the limit %.80q twice; nothing was changed", file, d.name)
 		}
 		seen[d.name] = true
-	}
-	return all, nil
-}
-
-// definitionsIn splits a JSON list of limits. A field of the wrong type is left empty, for the node to report.
-func definitionsIn(list json.RawMessage) ([]definition, error) {
-	var bodies []json.RawMessage
-	if err := json.Unmarshal(list, &bodies); err != nil {
-		return nil, err
-	}
-	all := make([]definition, len(bodies))
-	for i, body := range bodies {
-		var head struct{ Name, Parent, Origin string }
-		_ = json.Unmarshal(body, &head)
-		all[i] = definition{body: body, name: head.Name, parent: head.Parent, origin: head.Origin}
 	}
 	return all, nil
 }

@@ -47,7 +47,7 @@ func (f *limitsFlags) putLimit(ctx context.Context, w io.Writer, name string, bo
 			"--json`, and try again", name)
 	case err != nil:
 		return err
-	case f.asJSON:
+	case f.node.asJSON:
 		printAnswer(w, r.Body)
 	case isNew:
 		printChange(w, "defined", name)

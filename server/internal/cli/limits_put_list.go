@@ -36,7 +36,7 @@ func (f *limitsFlags) putList(ctx context.Context, w, log io.Writer, all []defin
 			continue
 		case err != nil:
 			return fmt.Errorf("stopped at %s, and it is safe to repeat the command: %w", printable(d.name), err)
-		case f.asJSON:
+		case f.node.asJSON:
 		case before[d.name] == nil:
 			printChange(w, "defined", d.name)
 		default:
@@ -46,7 +46,7 @@ func (f *limitsFlags) putList(ctx context.Context, w, log io.Writer, all []defin
 		}
 		answers = append(answers, r.Body)
 	}
-	if f.asJSON {
+	if f.node.asJSON {
 		err = printJSON(w, map[string]any{"limits": answers})
 	}
 	switch {
@@ -60,16 +60,12 @@ func (f *limitsFlags) putList(ctx context.Context, w, log io.Writer, all []defin
 
 // definitions returns the node's limits as JSON, by name.
 func (a *api) definitions(ctx context.Context) (map[string]json.RawMessage, error) {
-	answer, err := fetch[struct{ Limits json.RawMessage }](ctx, a, "/v1/limits")
+	list, err := fetch[struct{ Limits []definition }](ctx, a, "/v1/limits")
 	if err != nil {
 		return nil, err
 	}
-	all, err := definitionsIn(answer.Limits)
-	if err != nil {
-		return nil, a.unexpected(err)
-	}
-	byName := make(map[string]json.RawMessage, len(all))
-	for _, d := range all {
+	byName := make(map[string]json.RawMessage, len(list.Limits))
+	for _, d := range list.Limits {
 		byName[d.name] = d.body
 	}
 	return byName, nil

@@ -239,13 +239,8 @@ func (l *loader) findLimit(name string, cur decode.Cursor) (spec.Spec, bool) {
 }
 
 // highest returns the highest configured cost, or 0 if only the request decides.
-func (c *EdgeCost) highest() (highest int64) {
-	switch {
-	case c.Query == "":
-		return c.Tokens
-	case c.Per > 0:
-		return max(c.Min, c.Max)
-	}
+func (c *EdgeCost) highest() int64 {
+	highest := max(c.Tokens, c.Min, c.Max) // a valid cost has only one of tokens, bounds and values
 	for _, cost := range c.Values {
 		highest = max(highest, cost)
 	}

@@ -11,9 +11,6 @@ import (
 	"time"
 )
 
-// RequireCertificate is the ClientAuth of `require`.
-const RequireCertificate = tls.RequireAndVerifyClientCert
-
 // TLS holds the section tls. Copies share their slices and pools.
 type TLS struct {
 	CertFile, KeyFile, ClientCAFile string
@@ -47,14 +44,8 @@ func (l *loader) checkTLS() {
 // readTLS parses the certificates and the key. files has their contents, by path.
 func (l *loader) readTLS(t *TLS, files map[string]credentialFile) {
 	content := func(field, path string) (credentialFile, bool) {
-		if path == "" {
-			return credentialFile{}, false // checkTLS reports a missing name
-		}
-		file := files[path]
-		if file.err != nil {
-			l.problem(l.at[field], field, "%v%s", file.err, adviceFor(file.err, "name an existing file"))
-		}
-		return file, file.err == nil
+		isNamed := path != "" // checkTLS reports a missing name
+		return files[path], isNamed && l.wasRead(field, files[path], "name an existing file")
 	}
 	var err error
 	cert, hasCert := content(certPath, t.CertFile)
@@ -103,7 +94,9 @@ func readCAs(data []byte) (pool *x509.CertPool, until time.Time, err error) {
 }
 
 // requiresCertificate reports whether each client must show a certificate. t may be nil.
-func (t *TLS) requiresCertificate() bool { return t != nil && t.ClientAuth == RequireCertificate }
+func (t *TLS) requiresCertificate() bool {
+	return t != nil && t.ClientAuth == tls.RequireAndVerifyClientCert
+}
 
 // Same reports whether both serve the same certificate and accept the same clients.
 func (t *TLS) Same(o *TLS) bool {

@@ -92,9 +92,7 @@ func (e *tokenEntry) token() auth.Token {
 // readTokens sets cfg.Tokens from the content of tokens_file.
 func (l *loader) readTokens(file credentialFile) {
 	name := l.cfg.TokensFile
-	if file.err != nil {
-		remedy := adviceFor(file.err, "create it with tokens: ["+tokenForm+"]")
-		l.problem(l.at[tokensFilePath], tokensFilePath, "%v%s", file.err, remedy)
+	if !l.wasRead(tokensFilePath, file, "create it with tokens: ["+tokenForm+"]") {
 		return
 	}
 	before := len(l.problems)

@@ -7,6 +7,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/jatah-io/jatah/internal/lib/convert"
 	"github.com/jatah-io/jatah/internal/lib/decode"
 )
 
@@ -62,10 +63,7 @@ func (c *converter) convert(n *yaml.Node) decode.Value {
 		v.Text = "a tag, which is not supported: write the value alone"
 	case n.Kind == yaml.SequenceNode:
 		v.Shape = decode.Sequence
-		v.Items = slices.Grow(v.Items, len(n.Content))
-		for _, item := range n.Content {
-			v.Items = append(v.Items, c.convert(item))
-		}
+		v.Items = convert.All(n.Content, c.convert)
 	case n.Kind == yaml.MappingNode:
 		v.Shape = decode.Group
 		v.Members = c.members(n)
