@@ -14,7 +14,7 @@ var embedded embed.FS
 // The paths that a Handler answers, as patterns of http.ServeMux.
 const (
 	Page    = "/{$}"                  // the page: no data
-	Assets  = "/dashboard/{file}"     // scripts and styles: no data
+	Assets  = "/dashboard/"           // scripts and styles, by their names: no data
 	Stream  = "/v1/dashboard/stream"  // frames as server-sent events: ?scope=node|cluster &find= &limit=
 	History = "/v1/dashboard/history" // of one limit, or of all: ?scope= &limit=
 )
@@ -24,7 +24,6 @@ type Handler struct {
 	node    *jatah.Node
 	sampler *sampler
 	mux     *http.ServeMux
-	assets  map[string]webui.File
 	slots   chan struct{}
 }
 
@@ -33,13 +32,17 @@ type Handler struct {
 // The handler answers GET and HEAD for [Page], [Assets], [Stream] and [History]. To show and change keys, the page also
 // needs package httpapi at the same address.
 func New(node *jatah.Node) *Handler {
-	h := &Handler{node: node, sampler: newSampler(node), mux: http.NewServeMux(), assets: webui.Files(embedded),
-		slots: make(chan struct{}, maxStreams)}
-	h.mux.HandleFunc("GET "+Page, func(w http.ResponseWriter, r *http.Request) { h.asset(w, r, "index.html") })
-	h.mux.HandleFunc("GET "+Assets, func(w http.ResponseWriter, r *http.Request) { h.asset(w, r, r.PathValue("file")) })
+	h := &Handler{node: node, sampler: newSampler(node), mux: http.NewServeMux(), slots: make(chan struct{}, maxStreams)}
+	for name, file := range webui.Files(embedded) {
+		path := Assets + name
+		if name == "index.html" { // the page has one address
+			path = Page
+		}
+		h.mux.Handle("GET "+path, file)
+	}
 	h.mux.HandleFunc("GET "+Stream, webui.Uncached(h.stream))
 	h.mux.HandleFunc("GET "+History, webui.Uncached(h.history))
-	h.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { notFound(w) })
+	h.mux.HandleFunc("/", notFound)
 	return h
 }
 
@@ -50,17 +53,6 @@ func (h *Handler) Close() { h.sampler.stop() }
 // ServeHTTP answers one request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.ServeHTTP(w, r) }
 
-// asset serves one file.
-func (h *Handler) asset(w http.ResponseWriter, r *http.Request, name string) {
-	a, ok := h.assets[name]
-	misplacedPage := name == "index.html" && r.URL.Path != "/" // the page has one address
-	if !ok || misplacedPage {
-		notFound(w)
-		return
-	}
-	a.ServeHTTP(w, r)
-}
-
-func notFound(w http.ResponseWriter) {
+func notFound(w http.ResponseWriter, _ *http.Request) {
 	webui.WriteProblem(w, "unknown-path", http.StatusNotFound, "Page not found; the dashboard is at /.")
 }

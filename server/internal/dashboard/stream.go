@@ -66,31 +66,30 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) {
 func (h *Handler) follow(out *http.ResponseController, w http.ResponseWriter, r *http.Request, f *feed, v view) {
 	quiet := time.Tick(heartbeat)
 	var seen uint64
-	for {
-		next := f.wait() // before the frame, so that none is missed
-		var err error
-		if fr, ok := h.frame(f, v); ok {
-			for _, e := range h.node.Inspect().Events(seen) {
-				seen = e.Seq
-				fr.Events = append(fr.Events, event{e.Seq, e.Time.UnixMilli(), e.Kind, e.Node, e.Text, e.Warn})
-			}
-			fr.SavesNothing = len(fr.Events) > 0 && (*core.Node)(h.node).Inspect().SavesNothing(r.Context())
-			err = send(out, w, "frame", fr)
+	var next <-chan struct{}
+	sendFrame := func() error {
+		next = f.wait() // before the frame, so that none is missed
+		fr, ok := h.frame(f, v)
+		if !ok {
+			return nil
 		}
-		for waiting := true; waiting && err == nil; {
-			select {
-			case <-next:
-				waiting = false
-			case <-quiet:
-				err = write(out, w, []byte(": still here\n\n"))
-			case <-r.Context().Done():
-				return
-			case <-h.sampler.ctx.Done():
-				_ = send(out, w, "end", struct{}{}) // it ends either way
-				return
-			}
+		for _, e := range h.node.Inspect().Events(seen) {
+			seen = e.Seq
+			fr.Events = append(fr.Events, event{e.Seq, e.Time.UnixMilli(), e.Kind, e.Node, e.Text, e.Warn})
 		}
-		if err != nil {
+		fr.SavesNothing = len(fr.Events) > 0 && (*core.Node)(h.node).Inspect().SavesNothing(r.Context())
+		return send(out, w, "frame", fr)
+	}
+	for err := sendFrame(); err == nil; {
+		select {
+		case <-next:
+			err = sendFrame()
+		case <-quiet:
+			err = write(out, w, []byte(": still here\n\n"))
+		case <-r.Context().Done():
+			return
+		case <-h.sampler.ctx.Done():
+			_ = send(out, w, "end", struct{}{}) // it ends either way
 			return
 		}
 	}
