@@ -40,12 +40,9 @@ type page struct {
 //
 // Text of the log reaches the page only through html/template, and never as a part of the script.
 func (r *Report) WriteHTML(w io.Writer) error {
-	t, err := template.New("report").Funcs(template.FuncMap{
+	t := template.Must(template.New("report").Funcs(template.FuncMap{
 		"count": count, "printable": printable, "share": share, "utc": utc, "json": toJSON,
-	}).Parse(pageTemplate)
-	if err != nil {
-		return err
-	}
+	}).Parse(pageTemplate))
 	// A browser drops carriage returns before it checks a hash. A checkout on Windows may have them.
 	style := strings.ReplaceAll(webui.ChartStyle+pageStyle, "\r", "")
 	script := strings.ReplaceAll(webui.ChartScript+pageScript, "\r", "")

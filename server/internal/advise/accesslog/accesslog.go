@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"slices"
 	"time"
 )
@@ -106,7 +105,7 @@ func merge(sources []Source, p *parser, each func(*Entry) error) error {
 		}
 		files = append(files, f)
 	}
-	w := window{each: each, summary: &p.summary, released: math.MinInt64}
+	w := window{each: each, summary: &p.summary}
 	for {
 		files = slices.DeleteFunc(files, (*file).done)
 		if len(files) == 0 {
@@ -129,25 +128,17 @@ const (
 type window struct {
 	each     func(*Entry) error
 	summary  *Summary
-	held     []held
+	held     []*Entry
 	bytes    int
-	added    int64
-	released int64 // the time of the last entry that left
-}
-
-type held struct {
-	time, order int64
-	entry       *Entry
+	released time.Time // the time of the last entry that left
 }
 
 func (w *window) add(e *Entry) error {
-	at := e.Time.UnixNano()
-	if at < w.released {
+	if e.Time.Before(w.released) {
 		w.summary.TooLate++
 		return nil
 	}
-	w.held = append(w.held, held{at, w.added, e})
-	w.added++
+	w.held = append(w.held, e)
 	w.bytes += e.size()
 	if len(w.held) < windowEntries && w.bytes < windowBytes {
 		return nil
@@ -157,19 +148,19 @@ func (w *window) add(e *Entry) error {
 
 // release emits the n oldest entries.
 func (w *window) release(n int) error {
-	slices.SortFunc(w.held, func(a, b held) int {
-		return cmp.Or(cmp.Compare(a.time, b.time), cmp.Compare(a.order, b.order))
-	})
-	for _, h := range w.held[:n] {
-		w.released = h.time
-		w.bytes -= h.entry.size()
-		if err := w.each(h.entry); err != nil {
+	slices.SortStableFunc(w.held, earlierFirst)
+	for _, e := range w.held[:n] {
+		w.released = e.Time
+		w.bytes -= e.size()
+		if err := w.each(e); err != nil {
 			return err
 		}
 	}
 	w.held = slices.Delete(w.held, 0, n)
 	return nil
 }
+
+func earlierFirst(a, b *Entry) int { return a.Time.Compare(b.Time) }
 
 func (e *Entry) size() int {
 	return len(e.Address) + len(e.Account) + len(e.Path) + len(e.Forwarded) + len(e.Field)

@@ -105,7 +105,7 @@ func implausibleTime(t, before time.Time, after []*Entry) bool {
 }
 
 func medianTime(entries []*Entry) time.Time {
-	sorted := slices.SortedFunc(slices.Values(entries), func(a, b *Entry) int { return a.Time.Compare(b.Time) })
+	sorted := slices.SortedFunc(slices.Values(entries), earlierFirst)
 	return sorted[len(sorted)/2].Time
 }
 
