@@ -56,8 +56,8 @@ func (s shortcut) Collect(ch chan<- prometheus.Metric) { s.collectHistograms(ch)
 
 func (s shortcut) Gather() ([]*dto.MetricFamily, error) {
 	families, err := s.registry.Gather()
-	for _, m := range metrics.Of(s.node) {
-		if m.Prometheus != "" && len(m.Samples) > 0 {
+	for _, m := range metricsOf(s.node) {
+		if len(m.Samples) > 0 {
 			families = append(families, family(&m))
 		}
 	}

@@ -64,9 +64,7 @@ func (c *conn) open() {
 	c.slowTimer = time.AfterFunc(slowCallTimeout, c.closeIfSlow)
 	c.mu.Unlock()
 
-	c.port.mu.Lock()
-	defer c.port.mu.Unlock()
-	c.port.conns[c] = struct{}{}
+	c.port.conns.Store(c, nil)
 }
 
 // AuthType makes c a credentials.AuthInfo. That is how a call finds its connection.
@@ -136,9 +134,7 @@ func (c *conn) Close() error {
 	c.hold.SetNoWait(0)
 	c.mu.Unlock()
 
-	c.port.mu.Lock()
-	delete(c.port.conns, c)
-	c.port.mu.Unlock()
+	c.port.conns.Delete(c)
 	return c.pooled.Close()
 }
 

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -55,9 +53,7 @@ type port struct {
 	leaving atomic.Bool
 	warned  atomic.Int64        // when the last warning was logged, in Unix seconds
 	grpc    func() *grpc.Server // made at its first use, because it starts goroutines
-
-	mu    sync.Mutex
-	conns map[*conn]struct{}
+	conns   sync.Map            // has each open *conn as a key
 }
 
 // Serve serves the rate limit service and gRPC health on ln, and closes ln at the end. It returns nil after Shutdown.
@@ -143,13 +139,10 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return nil
 }
 
-// eachConn calls f without the lock, so f may close the connection.
+// eachConn holds no lock, so f may close the connection.
 func (p *port) eachConn(f func(*conn)) {
-	p.mu.Lock()
-	all := slices.Collect(maps.Keys(p.conns))
-	p.mu.Unlock()
-	for _, c := range all {
-		f(c)
+	for c := range p.conns.Range {
+		f(c.(*conn))
 	}
 }
 

@@ -20,11 +20,11 @@ import (
 // otherwise be scanned after every 3 MiB of garbage.
 func tuneCollector(ctx context.Context, keys *budget.Budget, log *slog.Logger) {
 	setsLimit, setsPercent := os.Getenv("GOMEMLIMIT") == "", os.Getenv("GOGC") == ""
+	lastLimit := softLimit(keys.MaxBytes(), 0) // setting the limit or the percentage stops the world
 	if setsLimit {
-		limit := softLimit(keys.MaxBytes(), 0)
-		debug.SetMemoryLimit(limit)
+		debug.SetMemoryLimit(lastLimit)
 		log.Info("the garbage collector has a soft limit derived from max_memory; set GOMEMLIMIT to override it",
-			"max_memory", keys.MaxBytes(), "soft_limit", limit)
+			"max_memory", keys.MaxBytes(), "soft_limit", lastLimit)
 	}
 	lastPercent := gcPercent(0, 0)
 	if setsPercent {
@@ -33,7 +33,6 @@ func tuneCollector(ctx context.Context, keys *budget.Budget, log *slog.Logger) {
 	go func() {
 		heap := []metrics.Sample{
 			{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
-		lastLimit := softLimit(keys.MaxBytes(), 0) // setting the limit or the percentage stops the world
 		for {
 			var collected <-chan struct{}
 			if setsPercent && lastPercent > 100 { // a restore or a flood outgrows a small heap in less than a second
