@@ -48,10 +48,10 @@ func (l *Limiter) Wait(ctx context.Context, key Key, cost int64) Decision {
 func (c *Client) awaitRetry(ctx context.Context, d *Decision, a *attempt, n int) error {
 	after, cause := d.RetryAfter, cmp.Or(d.Err, errDenied)
 	switch {
+	case isNoOwner(d.Err) && !errors.Is(d.Err, ErrDeadline): // even if the call has failed with ErrPaused
+		after = max(a.after, time.Second)
 	case d.Err != nil && (a.outcome == done || isTLSMismatch(d.Err)):
 		return d.Err
-	case isNoOwner(d.Err):
-		after = max(a.after, time.Second)
 	case d.Err != nil:
 		after = max(min(a.after, c.retry.MaxRetryAfter), time.Millisecond) // at 0, it would spin just before a deadline
 	case d.permanent():
