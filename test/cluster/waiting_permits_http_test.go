@@ -272,3 +272,30 @@ func TestAClientCountsTheLifetimeOfAPermitFromItsGrant(t *testing.T) {
 		})
 	}
 }
+
+// Only its issuer knows a permit that has passed by dry run, but a load balancer sends each renewal to any node.
+func TestADryRunStopsNoWorkOfAClient(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		limit := limittest.Permits(1, 3*time.Second)
+		limit.DryRun = true
+		f := startJobPeers(t, 3, limit)
+		ports := []*jobPort{f.port(1), f.port(2), f.port(3)}
+		var turn atomic.Int32
+		l := remoteJobs(t, func(r *http.Request) (*http.Response, error) { return ports[turn.Add(1)%3].RoundTrip(r) })
+		var held []*client.Permit
+		for range 3 {
+			p, d := l.Acquire(t.Context(), client.Key{"k"}, 0)
+			must(t, d.Err)
+			held = append(held, p)
+		}
+		time.Sleep(3 * limit.TTL)
+		for i, p := range held {
+			select {
+			case <-p.Done():
+				t.Errorf("permit %d is lost", i)
+			default:
+			}
+			_ = p.Release(t.Context()) // another node does not know the permit
+		}
+	})
+}
