@@ -153,7 +153,7 @@ func TestAPermitThatWasReleasedByItsIDReturnsUnlessItWasPassedOn(t *testing.T) {
 				p.Renew(t.Context(), 0)
 			}
 			wantError(t, "a release by ID", jobs.Permit(key("u"), p.ID()).Release(t.Context()), nil)
-			time.Sleep(5 * time.Minute)
+			time.Sleep(5*time.Minute + time.Second) // between two renewals, so that none is in flight when the node stops
 			expect.Equal(t, "held", peek(t, jobs, key("u")).Held, held)
 			wantDone(t, "afterwards", p, true)
 		})
