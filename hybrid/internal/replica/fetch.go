@@ -1,9 +1,8 @@
 package replica
 
 import (
-	"slices"
+	"strings"
 
-	"github.com/jatah-io/jatah/hybrid/internal/keytable"
 	"github.com/jatah-io/jatah/internal/lib/clock"
 	"github.com/jatah-io/jatah/internal/lib/wire"
 )
@@ -28,9 +27,9 @@ const (
 
 // fetches tracks the keys that the owner of a closed partition has fetched. The zero value fetches nothing.
 type fetches struct {
-	source  string          // the former owner; "" if there is none to ask
-	arrived map[uint64]bool // by the hash of a key: true once its reply has arrived, false while its fetch is in flight
-	lostAt  clock.Instant   // when the partition lost records, according to the source; 0 if none are missing
+	source  string              // the former owner; "" if there is none to ask
+	arrived map[recordName]bool // true once its reply has arrived, false while its fetch is in flight
+	lostAt  clock.Instant       // when the partition lost records, according to the source; 0 if none are missing
 }
 
 // inUse reports whether the owner decides for some keys of the closed partition, or is about to.
@@ -38,7 +37,7 @@ func (f *fetches) inUse() bool { return len(f.arrived) > 0 }
 
 // has reports whether the fetch of a key has succeeded, even if the source had no record.
 func (f *fetches) has(table, key string) bool {
-	return f.inUse() && f.arrived[keytable.RecordHash(table, key)]
+	return f.inUse() && f.arrived[recordName{table, key}]
 }
 
 // DecidesEarly reports whether this node may decide for a key although its partition is closed. The caller has locked
@@ -71,8 +70,8 @@ func (s *Store) Fetch(now clock.Instant, partition int, table, key string) {
 	w.String(table)
 	w.String(key)
 	w.End(group)
-	hash := keytable.RecordHash(table, key)
-	s.cfg.Send(source, w.Bytes(), false, func(reply []byte) { s.finishFetch(p, writer, hash, reply) })
+	id := recordName{table, strings.Clone(key)}
+	s.cfg.Send(source, w.Bytes(), false, func(reply []byte) { s.finishFetch(p, writer, id, reply) })
 }
 
 // beginFetch marks a fetch as in flight. It returns false if none is needed, or if a bound has been reached.
@@ -81,14 +80,10 @@ func (s *Store) beginFetch(p *Partition, table, key string) bool {
 	if f.source == "" || len(f.arrived) >= maxFetched || s.fetching.Load() >= fetchWindow {
 		return false
 	}
-	hash := keytable.RecordHash(table, key)
-	if _, requested := f.arrived[hash]; requested {
+	if _, requested := f.arrived[recordName{table, key}]; requested {
 		return false
 	}
-	if f.arrived == nil {
-		f.arrived = map[uint64]bool{}
-	}
-	f.arrived[hash] = false
+	f.arrived[recordName{table, strings.Clone(key)}] = false
 	s.fetching.Add(1)
 	return true
 }
@@ -166,7 +161,7 @@ func (s *Store) readFetched(now clock.Instant, from string, reply []byte) (f fet
 // The reply races with the handoff and with new views. If the partition has opened or changed its owner meanwhile, the
 // reply is ignored. Otherwise the record is merged, because the handoff may have brought it too. A reply without a
 // record also succeeds: the source has the newest records, so the key is not in use.
-func (s *Store) finishFetch(p *Partition, writer uint32, hash uint64, reply []byte) {
+func (s *Store) finishFetch(p *Partition, writer uint32, id recordName, reply []byte) {
 	s.fetching.Add(-1)
 	now := s.cfg.Now()
 	s.mu.Lock()
@@ -177,16 +172,22 @@ func (s *Store) finishFetch(p *Partition, writer uint32, hash uint64, reply []by
 		return
 	}
 	f, ok := s.readFetched(now, p.fetches.source, reply)
-	// The fetch also fails while a snapshot from a state file waits to be merged, if the snapshot has changes that the
-	// source has not seen. They may include usage of this key.
-	hasNews := func(r *restored) bool { return r.awaited() && !f.history.includes(r.history) }
-	if !ok || f.view != p.view || slices.ContainsFunc(p.restored, hasNews) {
-		delete(p.fetches.arrived, hash)
+	if !ok || f.view != p.view {
+		delete(p.fetches.arrived, id)
 		return
 	}
 	if f.record != nil {
 		s.put(p, now, f.record, new(Record))
 	}
-	p.fetches.arrived[hash] = true
+	// A snapshot from a state file that waits to be merged may have usage of this key that the source has not seen.
+	h := f.history.with(p.history...)
+	for _, snap := range p.restored {
+		//jatah:mutant fetch-merges-state-file
+		if snap.awaited() && !h.includes(snap.history) {
+			s.mergeKey(p, now, snap, id, h)
+			h = h.with(snap.history...)
+		}
+	}
+	p.fetches.arrived[id] = true
 	p.fetches.lostAt = f.lostAt
 }

@@ -6,7 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/lib/clock"
 	"github.com/jatah-io/jatah/internal/lib/wire"
+	"github.com/jatah-io/jatah/internal/testkit/expect"
 	"github.com/jatah-io/jatah/internal/testkit/golden"
 )
 
@@ -51,7 +53,7 @@ func TestWhenANewOwnerDecidesEarly(t *testing.T) {
 		"former lacks changes":  {func(a, _ *Store) { a.parts[0].handoff = handoffStale }, false, false},
 		"former has handed off": {func(a, _ *Store) { a.parts[0].handoffDone() }, false, false},
 		"no lease":              {func(_, c *Store) { c.SetLease(0) }, false, false},
-		"file with news":        {func(_, c *Store) { c.parts[0].restored = []*restored{unknownFile} }, false, false},
+		"file with news":        {func(_, c *Store) { c.parts[0].restored = []*restored{unknownFile} }, false, true},
 		"other backup":          {func(_, c *Store) { c.sendAllTo(&c.parts[0], MemberID{Name: "b"}) }, false, true},
 		"other backup confirms": {func(_, c *Store) { c.sendAllTo(&c.parts[0], MemberID{Name: "b"}) }, true, false},
 	} {
@@ -74,6 +76,85 @@ func TestAHandoffDoesNotBringAFetchedKeyBack(t *testing.T) {
 	for i := 0; i < 100 && p.state != open; i++ {
 		c.run(1)
 	}
+	if back := p.Get("sets", "0", new(Record)); back || p.state != open {
+		t.Errorf("the key is back: %v; the partition is open: %v", back, p.state == open)
+	}
+}
+
+// withFile returns the first partition of c in midHandoff, with a snapshot that has the data for the key "0", or no
+// record if data is empty. The snapshot has changes of another cluster, and those of the source if it has seen them.
+func (c *trio) withFile(data string, hasSeenSource bool) *Partition {
+	e, h := newUnboundedEncoder(c.now), history{{cluster: 9, from: 1, since: c.now, until: c.now}}
+	if data != "" {
+		e.record(&Record{Table: "sets", Key: "0", Meter: "letters", Updated: c.now, Expires: 2 * hour, Data: []byte(data)})
+	}
+	if hasSeenSource {
+		h = h.with(c.stores["a"].parts[0].history...)
+	}
+	c.stores["c"].RestoreSnapshot(c.now, Snapshot{history: h, at: c.now, records: e.Bytes()})
+	return &c.stores["c"].parts[0]
+}
+
+// mergeAfterHandoff lets the handoff of a partition of c end, and c merge its snapshot.
+func (c *trio) mergeAfterHandoff(p *Partition) {
+	for i := 0; i < 100 && p.state != restoring; i++ {
+		c.run(1)
+	}
+	c.stores["c"].MoveSnapshots(c.now)
+}
+
+// A fetched key gets the record that the merge of the whole snapshot would have given it.
+func TestAFetchMergesTheRecordOfAFile(t *testing.T) {
+	for _, test := range []struct {
+		saved, want   string
+		hasSeenSource bool
+	}{{"", "x", false}, {"y", "xy", false}, {"", Tombstone, true}, {"y", "y", true}} {
+		for _, fetches := range []bool{false, true} {
+			c := midHandoff(t)
+			p := c.withFile(test.saved, test.hasSeenSource)
+			if fetches {
+				expect.Equal(t, "decides early", c.fetch("0", false), true)
+			} else {
+				c.mergeAfterHandoff(p)
+			}
+			var r Record
+			p.Get("sets", "0", &r)
+			expect.Equal(t, fmt.Sprintf("record of %+v, fetched: %v", test, fetches), string(r.Data), test.want)
+		}
+	}
+}
+
+// After a new view, the owner fetches a key again. Its file must not replace what it has changed since the first time.
+func TestASecondFetchKeepsAnEarlyChange(t *testing.T) {
+	c := midHandoff(t)
+	p := c.withFile("y", true)
+	c.fetch("0", false)
+	c.now = c.now.Add(time.Second)
+	p.Put(&Record{Table: "sets", Key: "0", Meter: "letters", Updated: c.now, Expires: 2 * hour, Data: []byte("yz")}, true)
+	c.change("c", "a", "")
+	c.stores["c"].cfg.Contents = newerLetters{}
+	expect.Equal(t, "decides early", c.fetch("0", false), true)
+	var r Record
+	p.Get("sets", "0", &r)
+	expect.Equal(t, "record", string(r.Data), "xyz")
+}
+
+// newerLetters is like letters, but a merged record keeps the later time of change, as that of a limit does.
+type newerLetters struct{ letters }
+
+func (l newerLetters) Merge(now clock.Instant, mine, theirs *Record) *Record {
+	both := l.letters.Merge(now, mine, theirs)
+	both.Updated = max(mine.Updated, theirs.Updated)
+	return both
+}
+
+// The new owner has forgotten a key that it had from its file. Then it merges the rest of the file.
+func TestAFileDoesNotBringAFetchedKeyBack(t *testing.T) {
+	c := midHandoff(t)
+	p := c.withFile("y", false)
+	c.fetch("0", false)
+	p.Delete("sets", "0")
+	c.mergeAfterHandoff(p)
 	if back := p.Get("sets", "0", new(Record)); back || p.state != open {
 		t.Errorf("the key is back: %v; the partition is open: %v", back, p.state == open)
 	}

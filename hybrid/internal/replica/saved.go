@@ -16,6 +16,7 @@ import (
 type snapshotIndex struct {
 	places []recordPlace // sorted by hash
 	names  []names
+	merged map[recordName]bool // see Store.mergeKey
 }
 
 type recordPlace struct {
@@ -31,7 +32,7 @@ func indexHash(table, key string) uint32 {
 }
 
 func (snap *Snapshot) newIndex() *snapshotIndex {
-	index, d := new(snapshotIndex), decoder{Reader: new(wire.Reader), at: snap.at}
+	index, d := &snapshotIndex{merged: map[recordName]bool{}}, decoder{Reader: new(wire.Reader), at: snap.at}
 	var r Record
 	for d.Reset(snap.records); d.More(); {
 		place := recordPlace{names: uint32(len(d.names)), offset: len(snap.records) - len(d.Unknown())}
@@ -52,20 +53,25 @@ func (p *Partition) Saved(table, key string) (found []Record) {
 	if p.view != (ViewID{}) {
 		return nil
 	}
-	hash := indexHash(table, key)
 	for _, snap := range p.restored {
-		if snap.index == nil {
-			snap.index = snap.newIndex()
-		}
-		places := snap.index.places
-		i, _ := slices.BinarySearchFunc(places, hash, func(p recordPlace, h uint32) int { return cmp.Compare(p.hash, h) })
-		for ; i < len(places) && places[i].hash == hash; i++ {
-			d := decoder{Reader: new(wire.Reader), at: snap.at, names: slices.Clip(snap.index.names[:places[i].names])}
-			d.Reset(snap.records[places[i].offset:])
-			var r Record
-			if d.nextRecord(&r) && r.Table == table && r.Key == key {
-				found = append(found, r)
-			}
+		found = append(found, snap.find(table, key)...)
+	}
+	return found
+}
+
+// find returns the records of a key. The caller holds the partition's lock.
+func (snap *restored) find(table, key string) (found []Record) {
+	if snap.index == nil {
+		snap.index = snap.newIndex()
+	}
+	places, hash := snap.index.places, indexHash(table, key)
+	i, _ := slices.BinarySearchFunc(places, hash, func(p recordPlace, h uint32) int { return cmp.Compare(p.hash, h) })
+	for ; i < len(places) && places[i].hash == hash; i++ {
+		d := decoder{Reader: new(wire.Reader), at: snap.at, names: slices.Clip(snap.index.names[:places[i].names])}
+		d.Reset(snap.records[places[i].offset:])
+		var r Record
+		if d.nextRecord(&r) && r.Table == table && r.Key == key {
+			found = append(found, r)
 		}
 	}
 	return found
