@@ -151,8 +151,9 @@ func (s semaphore) measure(ctx context.Context, keys, handovers int, emit func(r
 	figure(cycleCPU, sum.cpu/time.Duration(sum.decisions))
 
 	latency := hdrhistogram.New(1, int64(time.Hour), 3)
-	if sum, err = t.timed(latency).load(ctx, 1, remoteTurn); cmp.Or(err, sum.err) != nil {
-		return cmp.Or(err, sum.err)
+	sum, err = t.timed(latency).load(ctx, 1, remoteTurn)
+	if err = cmp.Or(err, sum.err); err != nil {
+		return err
 	}
 	figure(cycleLatency, time.Duration(latency.ValueAtPercentile(50)))
 
