@@ -56,7 +56,9 @@ func (w *handlerWriter) Write(p []byte) (int, error) {
 	return w.middleware.Write(p)
 }
 
-func (w *handlerWriter) WriteString(s string) (int, error) { return w.Write([]byte(s)) }
+func (w *handlerWriter) WriteString(s string) (int, error) {
+	return w.Write([]byte(s)) //nolint:gocritic // this is WriteString
+}
 
 func (w *handlerWriter) Flush() {
 	w.copyStatus()
