@@ -20,6 +20,10 @@ func (h *Handler) ruleSets() []*middleware.RuleSet {
 	return slices.DeleteFunc(all, func(set *middleware.RuleSet) bool { return set == nil })
 }
 
+type ruleStatsBody struct {
+	Rules []ruleBody `json:"rules"`
+}
+
 // ruleBody is [middleware.RuleStats] as JSON.
 type ruleBody struct {
 	Rule        string `json:"rule"`
@@ -40,5 +44,5 @@ func (h *Handler) ruleStats(*http.Request) (any, *problem) {
 			all = append(all, ruleBody(s))
 		}
 	}
-	return map[string]any{"rules": all}, nil
+	return ruleStatsBody{all}, nil
 }
