@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/jatah-io/jatah/core/inspector"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/frontend/bodies"
 )
@@ -13,15 +14,12 @@ const doctorTimeout = 4 * time.Second
 
 // doctor checks the health and the connectivity of all members.
 func (h *Handler) doctor(r *http.Request) (any, *problem) {
-	found, err := h.doctors.Do(r.Context(), isRunning, doctorTimeout, h.node.Inspect().Doctor)
+	found, err := h.doctors.Do(r.Context(), inspector.IsRunning, doctorTimeout, h.node.Inspect().Doctor)
 	if err != nil {
 		return nil, h.problemOf(err, "")
 	}
 	return doctorOf(&found), nil
 }
-
-// isRunning lets concurrent callers share one round of doctor. Members would reject many rounds at once.
-func isRunning(_ time.Duration, running bool) bool { return running }
 
 func doctorOf(d *inspect.Diagnosis) bodies.Diagnosis {
 	b := bodies.Diagnosis{Node: d.Node, Answered: append([]string{}, d.Answered...),

@@ -44,3 +44,6 @@ func (s *Shared[T]) Do(
 	}
 	return run.result, run.err
 }
+
+// IsRunning lets only concurrent callers of [Shared.Do] share a run. Members would reject many rounds at once.
+func IsRunning(_ time.Duration, running bool) bool { return running }

@@ -93,21 +93,34 @@ func whyUnmatched(w cidr.Widths, key string) string {
 	return ""
 }
 
-// collectWidths returns the form of the keys under the rules of all nodes that respond.
+// limitForm is the form of a limit's keys under the rules of all nodes that have responded.
+type limitForm struct {
+	limit string
+	form  parts.KeyForm
+}
+
+// collectWidths returns the form of the keys under the rules of all nodes that respond. Concurrent callers share one
+// round, because a node rejects many at once, and an import would then take it for a node without rules.
 func (in *Inspector) collectWidths(ctx context.Context, limit string) parts.KeyForm {
-	all := in.parts.KeyForms.Of(limit)
+	own := in.parts.KeyForms.Of(limit)
 	if in.parts.Cluster == nil {
-		return all
+		return own
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	for _, r := range in.parts.Topics.CallAll(ctx, widthsTopic, []byte(limit)) {
-		var other parts.KeyForm
-		if r.Err == nil && wire.Unmarshal(r.Body, &other) == nil {
-			all = all.Join(other)
+	ask := func(ctx context.Context) (limitForm, error) {
+		all := limitForm{limit: limit}
+		for _, r := range in.parts.Topics.CallAll(ctx, widthsTopic, []byte(limit)) {
+			var other parts.KeyForm
+			if r.Err == nil && wire.Unmarshal(r.Body, &other) == nil {
+				all.form = all.form.Join(other)
+			}
+		}
+		return all, nil
+	}
+	for { // the running round may be about another limit
+		if all, err := in.forms.Do(ctx, IsRunning, lookupTimeout, ask); err != nil || all.limit == limit {
+			return own.Join(all.form)
 		}
 	}
-	return all
 }
 
 func (in *Inspector) handleWidths(_ context.Context, _ string, limit []byte) ([]byte, error) {

@@ -45,6 +45,7 @@ type Inspector struct {
 	handedOff  atomic.Bool // another member has adopted this node's history of denials
 
 	reports    Shared[healthReport]
+	forms      Shared[limitForm]
 	scaledDown atomic.Bool // this node is the only stateful member, because the others have left gracefully
 	checksMu   sync.Mutex
 	checks     []func() []inspect.Finding // from AddChecks
