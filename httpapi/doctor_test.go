@@ -51,14 +51,15 @@ func TestConcurrentCallersShareARound(t *testing.T) {
 		first, leave := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		wg.Go(func() {
-			if found, err := v.Do(first, isRunning, doctorTimeout, look); !errors.Is(err, context.Canceled) {
+			if found, err := v.Do(first, inspector.IsRunning, doctorTimeout, look); !errors.Is(err, context.Canceled) {
 				t.Errorf("%+v, %v for who has left", found, err)
 			}
 		})
 		synctest.Wait()
 		for range 40 {
 			wg.Go(func() {
-				if found, err := v.Do(t.Context(), isRunning, doctorTimeout, look); err != nil || found.Node != "n1" {
+				found, err := v.Do(t.Context(), inspector.IsRunning, doctorTimeout, look)
+				if err != nil || found.Node != "n1" {
 					t.Errorf("got %+v, %v, want the diagnosis of n1", found, err)
 				}
 			})
@@ -66,7 +67,7 @@ func TestConcurrentCallersShareARound(t *testing.T) {
 		synctest.Wait()
 		leave()
 		wg.Wait()
-		_, err := v.Do(t.Context(), isRunning, doctorTimeout, look)
+		_, err := v.Do(t.Context(), inspector.IsRunning, doctorTimeout, look)
 		expect.Equal(t, "error of a later caller", err, nil)
 		expect.Equal(t, "rounds", rounds.Load(), 2)
 	})
